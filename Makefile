@@ -24,15 +24,15 @@ help: ## this list
 $(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
 	@echo "installing into $(VENV) (a minute or two the first time)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(PIP) install --require-hashes -r requirements/build.txt
-	@$(PIP) install --require-hashes --no-build-isolation --use-pep517 -r requirements/run.txt
+	@$(PIP) install --require-hashes --no-deps -r requirements/build.txt
+	@$(PIP) install --require-hashes --no-deps --no-build-isolation --use-pep517 -r requirements/run.txt
 	@$(PIP) -q uninstall -y holdfast # the name that this had
 	@$(PIP) install --no-build-isolation --no-deps -e .
 	@touch $@
 
 $(VENV)/.dev: $(VENV)/.run requirements/dev.txt
 	@echo "installing the development tools into $(VENV)"
-	@$(PIP) install --require-hashes --no-build-isolation -r requirements/dev.txt
+	@$(PIP) install --require-hashes --no-deps --no-build-isolation -r requirements/dev.txt
 	@touch $@
 
 run: $(VENV)/.run ## start a demonstration cluster on loopback (NODES=5 for five nodes) and follow it until Ctrl-C
