@@ -15,6 +15,7 @@ from holdfast.storage import envelope
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Record, RequestRecord
 from holdfast.storage.cache import CachedValue, RecordCache, Watch
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keyring import UnknownTerm
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, KeyClass, frame
 from holdfast.storage.view import View
@@ -189,6 +190,12 @@ class Transaction:
         self._rely_on(kept)
         return kept.value
 
+    async def feature_level(self) -> FeatureLevel:
+        """Which formats may be written. Not a precondition: the level only falls when the keyring is replaced, and
+        then the batch conflicts on the barrier's fence."""
+        record = await self._reader.get(SEAL_KEY)
+        return level_of(None if record is None else record.value)
+
     def physical(self, path: str) -> bytes:
         """The physical key of a path, for `opened`. To be kept as long as what is worked out of records, at most."""
         return self._key(path)
@@ -354,6 +361,9 @@ class _Part(Transaction):
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:  # noqa: ARG002
         raise AssertionError("a listing is not watched: what depends on one is not kept")
+
+    async def feature_level(self) -> FeatureLevel:
+        raise AssertionError("the feature level is not watched: a cached value must not depend on it")
 
     def _rely_on(self, kept: CachedValue) -> None:
         self.watches.extend(kept.watches)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
+    from holdfast.storage.feature_level import FeatureLevel
     from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -48,6 +49,10 @@ class View:
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
         """See Transaction. The empty path lists the view's root."""
         return await self._transaction.list(self._absolute(path) if path else self._prefix, after=after, limit=limit)
+
+    async def feature_level(self) -> FeatureLevel:
+        """Which formats may be written."""
+        return await self._transaction.feature_level()
 
     def __repr__(self) -> str:
         return f"<View of {self._transaction!r}>"

@@ -29,6 +29,7 @@ from holdfast.cluster.raft.state_digest import CONTENT_BYTES, Content, roll, rol
 from holdfast.proto.errors import Corruption, Fatal
 from holdfast.storage.batch import Batch, Change, Record, Replicated
 from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keys import KeyClass, successor
 from holdfast.storage.store import Store
 
@@ -167,6 +168,12 @@ class StateMachine:
         """The same for keys from `start` on and before `end`."""
         for key, stored in self._store.scan(DATA + start, successor(DATA) if end is None else DATA + end):
             yield key[len(DATA) :], stored
+
+    @property
+    def feature_level(self) -> FeatureLevel:
+        """Which formats the cluster may write. Raises Corruption if this build does not support the level."""
+        record = self.get(SEAL_KEY)
+        return level_of(None if record is None else record.value)
 
     def get(self, key: bytes) -> Record | None:
         """The record under a physical key."""

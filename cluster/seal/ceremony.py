@@ -21,6 +21,7 @@ from holdfast.cluster.seal.unseal import UnsealProgress
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Uninitialized
 from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord
 from holdfast.storage.decoding import decode_after_format, encode_after_format
+from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keyring import REQUEST_KEY_BYTES
 from holdfast.storage.transaction import Transaction
 
@@ -102,6 +103,7 @@ class CeremonyStore(Generic[R]):
             record=None if stored is None else decode_after_format(stored, self._kind, "a ceremony's record"),
             config=decode_config(seal_record.value),
             seal_revision=seal_record.revision,
+            feature_level=level_of(seal_record.value),
         )
 
     def put(self, view: CeremonyView[R], record: R) -> None:
@@ -119,7 +121,7 @@ class CeremonyStore(Generic[R]):
         effect; False: something else changed meanwhile. wait_s: how long at most to ask for the outcome. Raises as
         `settle.commit`."""
         first = view.transaction.batch()
-        puts = () if seal is None else (Put(SEAL_KEY, encode_config(seal)),)
+        puts = () if seal is None else (Put(SEAL_KEY, encode_config(seal, view.feature_level)),)
         request = RequestRecord(key=self._runtime.random_bytes(REQUEST_KEY_BYTES), response=b"")
         batch = Batch(
             puts=puts + first.puts,
@@ -147,13 +149,22 @@ class CeremonyStore(Generic[R]):
 class CeremonyView(Generic[R]):
     """The state of a ceremony at one moment, and the transaction that may change it."""
 
-    __slots__ = ("config", "record", "seal_revision", "transaction")
+    __slots__ = ("config", "feature_level", "record", "seal_revision", "transaction")
 
-    def __init__(self, *, transaction: Transaction, record: R | None, config: SealConfig, seal_revision: int) -> None:
+    def __init__(
+        self,
+        *,
+        transaction: Transaction,
+        record: R | None,
+        config: SealConfig,
+        seal_revision: int,
+        feature_level: FeatureLevel,
+    ) -> None:
         self.transaction = transaction
         self.record = record
         self.config = config
         self.seal_revision = seal_revision
+        self.feature_level = feature_level
 
     def __repr__(self) -> str:
         return f"<CeremonyView under_way={self.record is not None}>"

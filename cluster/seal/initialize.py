@@ -29,6 +29,7 @@ from holdfast.proto.errors import (
 )
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord
+from holdfast.storage.feature_level import NEWEST_LEVEL
 from holdfast.storage.keyring import KEY_BYTES, REQUEST_KEY_BYTES, Keyring
 from holdfast.storage.transaction import Transaction
 
@@ -91,7 +92,7 @@ async def prepare(
         created_ms=created_ms,
         random_bytes=random_bytes,
     )
-    record = encode_config(config)
+    record = encode_config(config, NEWEST_LEVEL)
     keyring = Keyring.generate(random_bytes, now_ms=created_ms)
     wrapped_keyring = keyring.wrap(root_key, random_bytes)
     barrier = Barrier(keyring, random_bytes)

@@ -2,7 +2,7 @@
 
 It stands in the clear under `cluster_key("seal/shamir")`, since a sealed node must read it. Nothing in it is secret.
 
-    record      = format (1 byte, 1) msgpack of SealConfig
+    record      = feature level (1 byte) msgpack of SealConfig
     check value = the first 8 bytes of HMAC-SHA-256(share key, "holdfast/seal/check/1" and the binding)
     wrap key    = HMAC-SHA-256(share key, "holdfast/seal/wrap/1" and the binding)
     wrapped     = format (1 byte, 1) nonce (12 bytes) AES-256-GCM(wrap key, root key) with its tag
@@ -24,11 +24,13 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.cluster.seal.shares import SECRET_BYTES, SET_ID_BYTES, rejected
 from holdfast.proto.errors import Corruption
-from holdfast.storage.decoding import decode_after_format, encode_after_format
+from holdfast.storage import feature_level
+from holdfast.storage.decoding import decode_record
+from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keyring import KEY_BYTES
 from holdfast.storage.keys import cluster_key
 
-SEAL_KEY = cluster_key("seal/shamir")
+SEAL_KEY = feature_level.SEAL_KEY
 """Where the SealConfig is."""
 
 KEYRING_KEY = cluster_key("keyring")
@@ -133,14 +135,15 @@ def make_config(
     return config
 
 
-def encode_config(config: SealConfig) -> bytes:
-    """The record's stored form."""
-    return encode_after_format(config)
+def encode_config(config: SealConfig, level: FeatureLevel = FeatureLevel.V0_2) -> bytes:
+    """The record's stored form. level: the cluster's; the default is for a pending seal, which any version may read."""
+    return bytes((level,)) + msgspec.msgpack.encode(config)
 
 
 def decode_config(value: bytes) -> SealConfig:
     """The record in `value`. Raises Corruption when it is not one that this version can read."""
-    config = decode_after_format(value, SealConfig, "the seal's record")
+    level_of(value)
+    config = decode_record(value[1:], SealConfig, "the seal's record")
     if not config.well_formed():
         raise Corruption(f"the seal's record is damaged: {_REMEDY}")
     return config

@@ -13,6 +13,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.mounts import MOUNTS_NAME, MountTable
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.scope import Scope
+from holdfast.storage.feature_level import FeatureLevel
 
 IDENTITY_NAME = "identity"
 
@@ -40,6 +41,9 @@ class _Below:
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
         return await self._view.list(f"{self._prefix}/{path}", after=after, limit=limit)
+
+    async def feature_level(self) -> FeatureLevel:
+        return await self._view.feature_level()
 
 
 def identity_prefix(scope: Scope) -> str:

@@ -38,6 +38,7 @@ from holdfast.core.request import (
     TokenType,
 )
 from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.redacted import Redacted
 
 __all__ = [
@@ -49,6 +50,7 @@ __all__ = [
     "Compute",
     "Duration",
     "Engine",
+    "FeatureLevel",
     "Field",
     "Handler",
     "HandlerContext",

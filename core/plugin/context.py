@@ -14,6 +14,7 @@ from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.request import Operation, Response
 from holdfast.core.scope import ROOT, Scope
 from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.feature_level import FeatureLevel
 
 T = TypeVar("T")
 
@@ -75,6 +76,11 @@ class StorageView(Protocol):
         appears twice, adjacent: "a" and "a/"; both or neither are in a page, so a page may hold limit + 1). Stable
         order, not alphabetical; `after` is the last name of the page before. Shows committed state only. Not a
         precondition."""
+        ...
+
+    async def feature_level(self) -> FeatureLevel:
+        """The cluster's feature level. Write a format that older releases would misread only at the level that
+        introduced it."""
         ...
 
 

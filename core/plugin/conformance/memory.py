@@ -10,6 +10,7 @@ from typing import Any, ClassVar, TypeVar
 from holdfast.core.paths import split
 from holdfast.core.request import Operation
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 
 T = TypeVar("T")
 
@@ -19,11 +20,13 @@ class MemoryView:
 
     records: what is committed.
     seen: the paths of the records that were asked for.
+    level: what `feature_level` returns.
     """
 
     def __init__(self) -> None:
         self.records: dict[str, bytes] = {}
         self.seen: set[str] = set()
+        self.level = NEWEST_LEVEL
         self._written: dict[str, bytes | None] = {}
 
     @property
@@ -47,6 +50,10 @@ class MemoryView:
     async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
         """See StorageView."""
         return parse(await self.get(path))
+
+    async def feature_level(self) -> FeatureLevel:
+        """The level that the test has set."""
+        return self.level
 
     def delete(self, path: str) -> None:
         """See StorageView."""

@@ -85,8 +85,8 @@ def test_every_changed_byte_of_the_wrap_is_corruption() -> None:
 @pytest.mark.parametrize(
     ("value", "told"),
     [
-        (b"", "unknown format none"),
-        (b"\x02" + encode_config(config())[1:], "unknown format 2"),
+        (b"", "no format number"),
+        (b"\x09" + encode_config(config())[1:], "feature level 9"),
         (b"\x01", "does not parse"),
         (encode_config(config())[:-1], "does not parse"),
         (encode_config(config()) + b"\x00", "does not parse"),

@@ -1,0 +1,58 @@
+"""The cluster feature level: which stored formats a cluster may write (DESIGN.md, "Feature level").
+
+The level is the format byte of the seal record. Every release checks that byte when it starts, when it restores a
+snapshot and when the record arrives through the log, so a release that does not support the level refuses the data.
+"""
+
+from __future__ import annotations
+
+import enum
+
+from holdfast.proto.errors import Corruption, FailedPrecondition
+from holdfast.storage.keys import cluster_key
+
+SEAL_KEY = cluster_key("seal/shamir")
+"""The key of the seal record, whose first byte is the feature level."""
+
+
+class FeatureLevel(enum.IntEnum):
+    """A set of stored formats. Each level includes the levels below it."""
+
+    V0_2 = 1
+    """The formats of releases 0.1.0 and 0.2.0."""
+
+    V0_3 = 2
+    """The formats that release 0.3.0 added."""
+
+    def require(self, needed: FeatureLevel, feature: str) -> None:
+        """Raise FailedPrecondition if this level is below `needed`. feature: the subject of the error message."""
+        if self < needed:
+            raise FailedPrecondition(
+                f"{feature} needs feature level {needed:d}, and this cluster is at level {self:d}: upgrade every node,"
+                " then run `holdfast operator feature-level raise`"
+            )
+
+
+NEWEST_LEVEL = max(FeatureLevel)
+"""The highest level that this build supports. New clusters start at it."""
+
+
+def level_of(seal_record: bytes | None) -> FeatureLevel:
+    """The level in a seal record. Without a record the cluster is being initialized, at the newest level.
+
+    Raises Corruption if this build does not support the level."""
+    if seal_record is None:
+        return NEWEST_LEVEL
+    if not seal_record or not seal_record[0]:
+        raise Corruption("the seal record has no format number: restore it from a peer or a snapshot")
+    if seal_record[0] > NEWEST_LEVEL:
+        raise Corruption(
+            f"the data is at feature level {seal_record[0]}, and this version supports levels up to {NEWEST_LEVEL:d}:"
+            " install a newer version"
+        )
+    return FeatureLevel(seal_record[0])
+
+
+def with_level(seal_record: bytes, level: FeatureLevel) -> bytes:
+    """The same seal record at another level."""
+    return bytes((level,)) + seal_record[1:]
