@@ -14,7 +14,8 @@ from typing import Annotated, Literal, NamedTuple
 import msgspec
 
 from holdfast.cluster.hsm.orders import HsmSettings
-from holdfast.cluster.raft.timing import Limits
+from holdfast.cluster.raft.autopilot import AutopilotConfig
+from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.core.plugin.sizes import size
 from holdfast.gateways.aws.names import AwsPlaces
@@ -117,7 +118,7 @@ class LogConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 GRACE_S_MIN, GRACE_S_MAX = 1.0, 86400.0
-"""The bounds of `seal.quorum_loss_grace`. An election takes up to a second, and that must not seal anything."""
+"""The bounds of `seal.quorum_loss_grace`. A failover must not seal anything: see `GRACE_ELECTION_TIMEOUTS`."""
 
 CHECK_INTERVAL_S_MIN, CHECK_INTERVAL_S_MAX = 1.0, 3600.0
 """The bounds of `seal.provider_check_interval`."""
@@ -169,14 +170,23 @@ LOG_TAIL_MIN, LOG_TAIL_MAX = 100, 1_000_000
 """The bounds of `raft.log_tail`. The log's entries are held in memory too."""
 
 
+ELECTION_TIMEOUT_S_MIN, ELECTION_TIMEOUT_S_DEFAULT, ELECTION_TIMEOUT_S_MAX = Timing.election_min_s, 2.0, 10.0
+"""The bounds and the default of `raft.election_timeout`."""
+
+GRACE_ELECTION_TIMEOUTS = 3
+"""`seal.quorum_loss_grace` lasts at least this many election timeouts, so that a failover seals no follower."""
+
+
 class RaftSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """How the node keeps its log, and how it knows that what it reads is current.
 
     log_tail: entries kept for members that were away. One that misses more is sent a snapshot of the whole state.
     leader_lease: whether this node answers reads under a lease while it leads. False has it ask a quorum each time.
+    election_timeout: how long a leader whose connection is open may be silent; see `election_timeout_s`.
     """
 
     log_tail: int = 5000
+    election_timeout: str | int | float | None = None
     leader_lease: bool = True
 
     @property
@@ -232,6 +242,26 @@ LONGEST_TTL_S_MIN, LONGEST_TTL_S_MAX = 60, 10 * 365 * 86_400
 def longest_ttl_s(config: NodeConfig) -> int:
     """`max_lease_ttl` in seconds. Raises ValueError when it is none."""
     return int(seconds(config.max_lease_ttl))
+
+
+def election_timeout_limit_s(seal: SealSettings) -> float:
+    """Return the longest election timeout that the seal's grace allows. Raises ValueError for an invalid grace."""
+    return seal.grace_s / GRACE_ELECTION_TIMEOUTS if seal.seal_on_quorum_loss else ELECTION_TIMEOUT_S_MAX
+
+
+def election_timeout_s(config: NodeConfig) -> float:
+    """Return `raft.election_timeout` in seconds; a short grace lowers the default. Raises ValueError if invalid."""
+    if config.raft.election_timeout is None:
+        return min(ELECTION_TIMEOUT_S_DEFAULT, election_timeout_limit_s(config.seal))
+    return seconds(config.raft.election_timeout)
+
+
+def raft_timing(config: NodeConfig) -> Timing:
+    """Return the timing of the consensus module."""
+    timing = Timing(
+        server_stabilization_s=AutopilotConfig().server_stabilization_time_s, leader_lease=config.raft.leader_lease
+    )
+    return timing.with_election_timeout(election_timeout_s(config))
 
 
 def disk_reserve_bytes(config: NodeConfig) -> int | None:

@@ -17,6 +17,9 @@ from holdfast.server import vault_config
 from holdfast.server.config import (
     CHECK_INTERVAL_S_MAX,
     CHECK_INTERVAL_S_MIN,
+    ELECTION_TIMEOUT_S_MAX,
+    ELECTION_TIMEOUT_S_MIN,
+    GRACE_ELECTION_TIMEOUTS,
     GRACE_S_MAX,
     GRACE_S_MIN,
     LOG_TAIL_MAX,
@@ -33,6 +36,8 @@ from holdfast.server.config import (
     TlsFiles,
     binds,
     disk_reserve_bytes,
+    election_timeout_limit_s,
+    election_timeout_s,
     longest_ttl_s,
     parse_address,
 )
@@ -193,8 +198,23 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         found.append(("max_lease_ttl", str(error)))
     if not LOG_TAIL_MIN <= config.raft.log_tail <= LOG_TAIL_MAX:
         found.append(("raft.log_tail", f"from {LOG_TAIL_MIN} to {LOG_TAIL_MAX} entries"))
+    if all(field != "seal.quorum_loss_grace" for field, _ in found):
+        found += [("raft.election_timeout", problem) for problem in _election_timeout_problems(config)]
     found += _address_problems(config)
     return found + _member_problems(config)
+
+
+def _election_timeout_problems(config: NodeConfig) -> list[str]:
+    try:
+        timeout_s = election_timeout_s(config)
+    except ValueError as error:
+        return [str(error)]
+    if not ELECTION_TIMEOUT_S_MIN <= timeout_s <= ELECTION_TIMEOUT_S_MAX:
+        return [f"from {ELECTION_TIMEOUT_S_MIN:g}s to {ELECTION_TIMEOUT_S_MAX:g}s"]
+    if timeout_s > election_timeout_limit_s(config.seal):
+        grace_s = GRACE_ELECTION_TIMEOUTS * timeout_s
+        return [f"a failover could seal this node: lower it, or raise seal.quorum_loss_grace to {grace_s:g}s"]
+    return []
 
 
 def _seal_problems(seal: SealSettings) -> list[tuple[str, str]]:

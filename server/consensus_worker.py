@@ -25,9 +25,10 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import PeerTls
 from holdfast.cluster.raft.consensus import Applied, Member
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Fatal, HoldfastError
-from holdfast.server.config import NodeConfig
+from holdfast.server.config import NodeConfig, election_timeout_s
 from holdfast.server.config_file import load
 from holdfast.server.event_loop import run_loop
 from holdfast.server.exits import EXIT_FATAL
@@ -177,6 +178,7 @@ async def run(config: NodeConfig) -> int:
             links=network,
             runtime=Runtime(on_fatal=lambda error: None if fatal.done() else fatal.set_result(error)),
             limits=config.raft.limits,
+            timing=Timing().with_election_timeout(election_timeout_s(config)),
         )
         raft.set_eligible(eligible=True)
         await network.start()

@@ -19,10 +19,8 @@ from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import Kind, PeerTls
-from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.consensus import Consensus, Member
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -45,7 +43,7 @@ from holdfast.proto.errors import Fatal, Uninitialized
 from holdfast.server import identity, plugins
 from holdfast.server.audit import Auditing
 from holdfast.server.certificate_reload import Certificates
-from holdfast.server.config import NodeConfig, TlsFiles, disk_reserve_bytes, longest_ttl_s
+from holdfast.server.config import NodeConfig, TlsFiles, disk_reserve_bytes, longest_ttl_s, raft_timing
 from holdfast.server.disk import DiskWatch
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded
 from holdfast.server.join.service import Joining
@@ -153,10 +151,7 @@ class Parts:
             runtime=runtime,
             on_left_behind=lambda lineage: identity.leave_behind(self._data_dir, lineage),
             limits=config.raft.limits,
-            timing=Timing(
-                server_stabilization_s=AutopilotConfig().server_stabilization_time_s,
-                leader_lease=config.raft.leader_lease,
-            ),
+            timing=raft_timing(config),
         )
         proposing = MeasuredConsensus(self._raft, self._metrics, runtime)
         self._consensus: Consensus = proposing

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.proto.hcl import Body, Lines, Misplaced, Value, parse
+from holdfast.server.config import ELECTION_TIMEOUT_S_MAX, GRACE_ELECTION_TIMEOUTS, SealSettings
 
 _LOG_LEVELS = {"trace": "debug", "notice": "info", "warn": "warning", "err": "error"}
 _LOG_FORMATS = {"standard": "console", "json": "json"}
@@ -37,7 +38,6 @@ _INSTEAD: Mapping[str, str] = {
     "seal.slot": "name the token by token_label",
     "seal.token": "write it to a file, and name that as token_file",
     "service_registration": "ask the nodes' sys/health instead",
-    "storage.performance_multiplier": "leave it out: elections take a second, and adapt to slow disks by themselves",
     "storage.snapshot_threshold": "leave it out",
     "telemetry": "metrics are scraped at sys/metrics: leave out all but prometheus_retention_time and disable_hostname",
     "ui": "Holdfast has no web interface: leave it out",
@@ -137,7 +137,7 @@ def document(text: str) -> dict[str, Any]:
     for telemetry in blocks["telemetry"]:
         reader.settings(telemetry, "prometheus_retention_time", "disable_hostname")
     made = _node(reader, found, listener, storage)
-    made["seal"] = _seal(reader, blocks["seal"])
+    made["seal"] = {**(_seal(reader, blocks["seal"]) or {}), **_grace(made["raft"])}
     reader.end()
     return {name: value for name, value in made.items() if value not in (None, "", {})}
 
@@ -145,7 +145,7 @@ def document(text: str) -> dict[str, Any]:
 def _node(reader: _Reader, found: dict[str, Any], listener: _Block, storage: _Block) -> dict[str, Any]:
     joins = list(_blocks(storage.body, "retry_join"))
     body = Body(tuple(item for item in storage.body.items if item.key != "retry_join"))
-    raft = reader.settings(storage._replace(body=body), "path", "node_id", "trailing_logs")
+    raft = reader.settings(storage._replace(body=body), "path", "node_id", "trailing_logs", "performance_multiplier")
     tcp = reader.settings(listener, "address", "cluster_address", "tls_min_version", *_TLS)
     for block, settings, needed in (
         (listener, tcp, ("tls_cert_file", "tls_key_file")),
@@ -169,7 +169,7 @@ def _node(reader: _Reader, found: dict[str, Any], listener: _Block, storage: _Bl
     tls["ca_file"] = tls["ca_file"] or next((other[_CA] for _, other in others if other.get(_CA)), "")
     if not tls["ca_file"]:
         reader.refuse(listener.at, "listener.tls_client_ca_file: missing; nodes know each other by its certificates")
-    lock, tail = found.get("disable_mlock"), str(raft.get("trailing_logs", ""))
+    lock = found.get("disable_mlock")
     level, form = str(found.get("log_level", "info")).lower(), str(found.get("log_format", "json"))
     return {
         "node_id": raft.get("node_id", ""),
@@ -186,11 +186,31 @@ def _node(reader: _Reader, found: dict[str, Any], listener: _Block, storage: _Bl
         },
         "max_lease_ttl": ttl,
         "memory_lock": None if lock is None else "off" if lock in (True, 1, "true", "1") else "on",
-        "raft": {"log_tail": int(tail) if tail.isdigit() else tail} if tail else None,
+        "raft": _raft(reader, storage, raft),
         "log": {"level": _LOG_LEVELS.get(level, level), "format": _LOG_FORMATS.get(form, form)},
     }
 
 
+def _raft(reader: _Reader, storage: _Block, settings: dict[str, Any]) -> dict[str, Any]:
+    """Return the section `raft`. Vault's election timeout is one second times the multiplier; 0 means the default."""
+    section: dict[str, Any] = {}
+    if tail := str(settings.get("trailing_logs", "")):
+        section["log_tail"] = int(tail) if tail.isdigit() else tail
+    multiplier = str(settings.get("performance_multiplier", 0))
+    if multiplier not in _MULTIPLIERS:
+        reader.refuse(storage.at, f"storage.performance_multiplier: write an integer from 0 to {_MULTIPLIERS[-1]}")
+    elif int(multiplier):
+        section["election_timeout"] = int(multiplier)
+    return section
+
+
+def _grace(raft: dict[str, Any]) -> dict[str, int]:
+    """Return a longer `quorum_loss_grace` if the election timeout needs one: Vault's file has no such setting."""
+    grace_s = GRACE_ELECTION_TIMEOUTS * raft.get("election_timeout", 0)
+    return {"quorum_loss_grace": grace_s} if grace_s > SealSettings().grace_s else {}
+
+
+_MULTIPLIERS = [str(number) for number in range(int(ELECTION_TIMEOUT_S_MAX) + 1)]
 _TLS = {"tls_cert_file": "cert_file", "tls_key_file": "key_file", "tls_client_ca_file": "ca_file"}
 _CA = "leader_ca_cert_file"
 _JOIN = ("leader_api_addr", "leader_tls_servername", _CA, "leader_client_cert_file", "leader_client_key_file")

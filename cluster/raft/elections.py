@@ -72,6 +72,8 @@ class ElectionNode(Chassis, ABC):
         self.leader_contact_s = float("-inf")
         self._votes_held_until_s = clock() + timing.election_min_s  # it may have followed a leader until it ended
         self._votes_sent_s = float("-inf")
+        self._leader_gone = False
+        """Whether the leader's session changed, or the leader stepped down, since its last message."""
         self._stepped_s = clock()
         self._resumed_s = float("-inf")
         self._connected: set[str] = set()
@@ -159,7 +161,34 @@ class ElectionNode(Chassis, ABC):
 
     def _note_leader(self, now_s: float) -> None:
         self.leader_contact_s = now_s
+        self._leader_gone = False
         self._votes_held_until_s = now_s + self._timing.election_min_s
+
+    @property
+    def _tolerance_s(self) -> float:
+        """How much longer than the election timeout this node waits for its leader; 0 if the leader is gone."""
+        if self._leader_gone or self.leader_id not in self._connected:
+            return 0.0
+        return self._timing.silence_tolerance_s
+
+    @property
+    def _election_due_s(self) -> float:
+        return self.election_deadline_s + self._tolerance_s
+
+    def _note_not_leading(self, node_id: str) -> None:
+        """Stop tolerating the silence of `node_id`, if it is the leader. All followers learn this at the same moment,
+        so each waits for a random time to avoid a split vote."""
+        if node_id != self.leader_id:
+            return
+        if self._tolerance_s and self.election_deadline_s < self._clock():
+            spread_s = self._timing.election_max_s - self._timing.election_min_s
+            self.election_deadline_s = self._clock() + spread_s * self._rng.random()
+        self._leader_gone = True
+
+    def _awaits_leader(self, now_s: float) -> bool:
+        """Whether this node still tolerates its leader's silence, and therefore supports no other candidate."""
+        tolerance_s = self._tolerance_s
+        return tolerance_s > 0 and now_s < self.leader_contact_s + self._timing.election_min_s + tolerance_s
 
     def _holds_votes(self, now_s: float) -> bool:
         """Whether a leader may count on this node to vote for nobody, of whatever term (see `lease.py`)."""
@@ -307,6 +336,7 @@ class ElectionNode(Chassis, ABC):
     # Messages
 
     def _on_pre_vote(self, node_id: str, message: PreVote) -> None:
+        self._note_not_leading(node_id)
         self._contacts.call_back(node_id, message.address)
         granted = grants_pre_vote(
             asked_term=message.term,
@@ -314,6 +344,7 @@ class ElectionNode(Chassis, ABC):
             up_to_date=self._has_log_of(message) and self._may_vote(message),
             votes_held=self._holds_votes(self._clock()),
         )
+        granted = granted and not self._awaits_leader(self._clock())
         contacts = () if granted else self.log.configurations.current.contacts
         self._send(node_id, PreVoteReply(self.term, message.term, granted, contacts, self.log.founded))
 

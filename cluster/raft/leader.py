@@ -135,12 +135,15 @@ class Leadership:
         return reached_by_majority(contacts)
 
     def in_contact(self, now_s: float) -> bool:
-        """Whether there was contact with a quorum within `step_down_s`, or the term is as young. Worked out anew
-        only when what is known has run out."""
+        """Whether there was contact with a quorum within `step_down_s`, or the term is as young. While sessions to
+        a quorum are open, `silence_tolerance_s` is added. Recomputed only when the cached result has expired."""
         if now_s > self._in_contact_until_s:
             contact_s = max(self.quorum_contact_s(now_s), self.began_s)
             self._in_contact_until_s = contact_s + self._timing.step_down_s
-        return now_s <= self._in_contact_until_s
+        if now_s <= self._in_contact_until_s:
+            return True
+        tolerated = now_s <= self._in_contact_until_s + self._timing.silence_tolerance_s
+        return tolerated and bool(self._majority(1, lambda progress: int(progress.connected)))
 
     def confirm_reads(self) -> None:
         """Answer the questions whose round a quorum has echoed."""

@@ -16,6 +16,7 @@ from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.membership_changes import MemberChanges, OnChangeDone
 from holdfast.cluster.raft.messages import (
     AppendReply,
+    PreVote,
     SnapshotProgress,
 )
 from holdfast.cluster.raft.proposals import Proposals, not_leader, outcome_unknown
@@ -54,6 +55,8 @@ class LeaderNode(FollowerNode):
         elif self._disk_is_stalled(now_s):
             _log.error("disk_stalled_leader_steps_down", term=self.term)
             self._follow(self.term, "")
+            for voter in self._other_voters():  # this node will not campaign, so tell the others not to wait for it
+                self._send(voter, PreVote(0, 0, 0))
 
     @property
     def eligible(self) -> bool:

@@ -227,7 +227,7 @@ class Raft(ApplyingNode):
     @property
     def due_s(self) -> float:
         """When a tick is due although nothing woke this machine."""
-        due_s = self.election_deadline_s if self.leadership is None else self.leadership.due_s
+        due_s = self._election_due_s if self.leadership is None else self.leadership.due_s
         rest_s = 0.0 if self._restless or self.barriers.count else self._timing.rest_s
         return min(due_s, self._care_due_s + rest_s)
 
@@ -241,7 +241,7 @@ class Raft(ApplyingNode):
         cares = now_s >= self._care_due_s + (self._timing.rest_s / 2 if self._is_settled else 0.0)
         if cares:
             self._care_due_s = now_s + self._timing.tick_s
-        if self.leadership is None and now_s >= self.election_deadline_s:
+        if self.leadership is None and now_s >= self._election_due_s:
             self._election_due(now_s)
         committed = self.commit
         if self.leadership is not None:
@@ -347,6 +347,7 @@ class Raft(ApplyingNode):
         self._session_changed(node.id, up=False)
 
     def _session_changed(self, node_id: str, *, up: bool) -> None:
+        self._note_not_leading(node_id)  # a new session may belong to a restarted process
         if up:
             self._connected.add(node_id)
         else:

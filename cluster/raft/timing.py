@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -14,8 +14,10 @@ class Timing:
 
     heartbeat_s: how often a leader shows itself. idle_heartbeat_s: the same while nobody writes or reads.
     election_min_s, election_max_s: a follower without contact with a leader for a random time in between campaigns.
-    Within
-        `election_min_s` of such contact, or of its own start, it gives no vote: leases rest on that.
+        Within `election_min_s` of such contact, or of its own start, it gives no vote. Leases depend on that promise,
+        also across a restart, so no setting changes it.
+    silence_tolerance_s: added to the election timeout while the session to the leader is open, and to `step_down_s`
+        while sessions to a quorum are open: a silent peer with an open session is probably only slow.
     quorum_timeout_s: after a silence of this long what a node receives counts as old until it is shown to be fresh.
     step_down_s: a leader that has not been in contact with a quorum for this long steps down. Longer than an election
         takes, so that a leader that is only short of processor time keeps its office; reads do not rest on it.
@@ -42,6 +44,7 @@ class Timing:
     idle_heartbeat_s: float = 0.12
     election_min_s: float = 0.3
     election_max_s: float = 0.6
+    silence_tolerance_s: float = 0.0
     quorum_timeout_s: float = 0.3
     step_down_s: float = 1.0
     transfer_timeout_s: float = 0.6
@@ -61,6 +64,15 @@ class Timing:
     commit_lag_s: float = 0.005
     tick_s: float = 0.01
     rest_s: float = 0.25
+
+    def with_election_timeout(self, timeout_s: float) -> Timing:
+        """Return the timing of a node that tolerates `timeout_s` of silence from its leader. A stalled event loop also
+        delays the completion of a sync, so the disk is given at least as long."""
+        return replace(
+            self,
+            silence_tolerance_s=max(0.0, timeout_s - self.election_min_s),
+            disk_stall_s=max(self.disk_stall_s, timeout_s),
+        )
 
 
 @dataclass(frozen=True)

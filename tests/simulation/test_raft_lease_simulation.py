@@ -6,7 +6,9 @@ Whenever somebody is elected nobody may hold a lease, and a read under one finds
 """
 
 from collections.abc import Callable, Iterator
+from typing import Any
 
+import msgspec
 import pytest
 import structlog
 from support import sim_runs
@@ -18,11 +20,13 @@ from holdfast.cluster.raft import leader
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.elections import ElectionNode
 from holdfast.cluster.raft.leader import Leadership
+from holdfast.cluster.raft.messages import AppendReply
 from holdfast.cluster.raft.raft import Raft
 from holdfast.proto.errors import HoldfastError
 
 LIVES = 24
 ROUNDS = 4
+MIXED_TOLERANCES_S = (0.0, 0.0, 0.7, 1.7, 9.7)
 
 
 @pytest.fixture(autouse=True)
@@ -35,12 +39,12 @@ def quiet() -> Iterator[None]:
 class Life:
     """One seed's life. reads: how many were answered under a lease."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, tolerances_s: tuple[float, ...] = ()) -> None:
         self.reads = 0
         self._writes = True
         self.world = World(
             seed, initial="abc", pool="abc", limits=SMALL, clock_spread=CLOCK_SPREAD, on_start=self._started,
-            released="ab" if seed % 4 == 3 else "",
+            released="ab" if seed % 4 == 3 else "", tolerances_s=tolerances_s,
         )  # fmt: skip
         self._random = self.world.random
         self.world.after(0.0, self._use)
@@ -123,6 +127,31 @@ def test_nobody_is_elected_while_a_lease_holds() -> None:
         life.play()
         reads += life.reads
     assert reads > 10 * LIVES
+
+
+def test_nobody_is_elected_while_a_lease_holds_with_mixed_election_timeouts() -> None:
+    """Every start draws another timeout. A tolerance of 0 is the timing of 0.2.0; `released` nodes are 0.1.0."""
+    reads = elections = 0
+    for seed in range(LIVES // 2):
+        life = Life(seed, MIXED_TOLERANCES_S)
+        life.play()
+        reads += life.reads
+        elections += len(life.world.leaders) - 1
+    assert reads > 5 * LIVES
+    assert elections > LIVES // 2
+
+
+def test_a_lease_as_long_as_the_configured_timeout_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    judged = Raft._judged
+
+    def promise_the_timeout(machine: Raft, *arguments: Any, **options: Any) -> AppendReply:
+        held_ms = int((machine._timing.election_min_s + machine._timing.silence_tolerance_s) * 1000)
+        return msgspec.structs.replace(judged(machine, *arguments, **options), votes_held_ms=held_ms)
+
+    monkeypatch.setattr(Raft, "_judged", promise_the_timeout)
+    with pytest.raises(Violation):  # noqa: PT012 - any seed may detect it
+        for seed in range(0, LIVES, 2):  # without released nodes
+            Life(seed, MIXED_TOLERANCES_S).play()
 
 
 def leases_outlive_their_time(patch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,6 @@ than its configuration (a prefix, another source, variables that an interpreter 
 from __future__ import annotations
 
 import contextlib
-import functools
 import gc
 import importlib
 import json
@@ -24,6 +23,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Self
 
 from holdfast.client import local_node
+from holdfast.server.config import raft_timing
 from holdfast.server.main import main
 
 _MESSAGE_BYTES = 1 << 20
@@ -39,7 +39,7 @@ _spawn = local_node._spawn
 
 def patient(nodes: Iterable[local_node.LocalNode]) -> None:
     """Have these nodes, from their next start on, keep their leader while a busy machine lets one of them stand still
-    for seconds. Their first election takes as much longer."""
+    for seconds."""
     for node in nodes:
         node.environment[_PATIENT] = "1"
 
@@ -166,8 +166,7 @@ def _main() -> None:
         os.environ.update(job["environment"])
         if _PATIENT in os.environ:
             parts: Any = importlib.import_module("holdfast.server.parts")
-            kept = {"election_min_s": 3.0, "election_max_s": 4.0, "step_down_s": 8.0, "disk_stall_s": 8.0}
-            parts.Timing = functools.partial(parts.Timing, **kept)
+            parts.raft_timing = lambda config: raft_timing(config).with_election_timeout(8.0)
         for sys.argv[1:] in job["commands"]:
             try:
                 main()

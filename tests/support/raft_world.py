@@ -10,8 +10,8 @@ import enum
 import heapq
 import random
 from collections import deque
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
 
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
@@ -103,6 +103,7 @@ class World:
 
     released: nodes that run the released version still; each may be upgraded whenever it starts again.
     on_start: told of every process that begins. clock_spread: see CLOCK_SPREAD; 0 gives every node the world's time.
+    tolerances_s: each start of a node draws its `Timing.silence_tolerance_s` from these.
     """
 
     def __init__(
@@ -116,6 +117,7 @@ class World:
         clock_spread: float = 0.0,
         hashed: bool = False,
         released: str = "",
+        tolerances_s: Sequence[float] = (),
         on_start: Callable[[World, Process], None] = lambda _world, _process: None,
     ) -> None:
         self.random = random.Random(seed)
@@ -128,6 +130,7 @@ class World:
             state_compare_s=0.1, scrub_interval_s=0.7,
         )  # fmt: skip
         self.clock_spread = clock_spread
+        self.tolerances_s = tolerances_s
         self.on_start = on_start
         self.trace = Trace(lambda: self.now_s, hashed=hashed)
         self.checks = Checks(self)
@@ -239,7 +242,7 @@ class World:
             on_content_wanted=lambda sha256: self.after(
                 0.3 * self.random.random(), lambda: self.guard(box[0], lambda: self.provide(box[0], sha256))
             ),
-            timing=self.timing,
+            timing=self._draw_timing(),
             limits=self.limits,
         )
         machine.eligible = True
@@ -262,6 +265,11 @@ class World:
         self.stores[copy] = MemoryStore.of(journal_store.durable), MemoryHome(MemoryStore.of(home.store.durable))
         self.start(copy)
         return copy
+
+    def _draw_timing(self) -> Timing:
+        if not self.tolerances_s:
+            return self.timing
+        return replace(self.timing, silence_tolerance_s=self.random.choice(self.tolerances_s))
 
     def _version(self, node_id: str) -> type[Raft]:
         if node_id in self.released and self.now_s > BEGINS_S and self.random.random() < 0.5:

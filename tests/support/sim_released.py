@@ -15,7 +15,7 @@ class ReleasedRaft(Raft):
     """It votes at once after a restart, promises nothing, and reads under no lease."""
 
     def __init__(self, node_id: str, **options: Any) -> None:
-        options["timing"] = replace(options["timing"], leader_lease=False)
+        options["timing"] = replace(options["timing"], leader_lease=False, silence_tolerance_s=0.0)
         super().__init__(node_id, **options)
 
     def _holds_votes(self, now_s: float) -> bool:

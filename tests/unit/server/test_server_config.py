@@ -11,7 +11,7 @@ import yaml
 
 from holdfast.cluster.raft.timing import Limits
 from holdfast.cluster.seal.providers.credentials import Pkcs11Credentials
-from holdfast.server.config import Address, ConfigError, disk_reserve_bytes, parse_address
+from holdfast.server.config import Address, ConfigError, disk_reserve_bytes, parse_address, raft_timing
 from holdfast.server.config_file import load, parse
 from holdfast.server.pki import create_ca, issue_node
 from holdfast.server.preflight import check
@@ -338,6 +338,24 @@ def test_the_files_of_an_hsm_are_found_from_the_configurations_folder() -> None:
     assert (hsm.module, hsm.pin_file) == ("/usr/lib/m.so", "/etc/holdfast/hsm.pin")
 
 
+@pytest.mark.parametrize(
+    ("raft", "seal", "timeout_s"),
+    [
+        ({}, {}, 2.0),
+        ({"election_timeout": "5s"}, {}, 5.0),
+        ({"election_timeout": 0.3}, {}, 0.3),
+        ({}, {"quorum_loss_grace": "3s"}, 1.0),
+        ({"election_timeout": 10}, {"seal_on_quorum_loss": False}, 10.0),
+    ],
+)
+def test_the_election_timeout_is_configured_and_never_changes_the_lease(
+    raft: dict[str, Any], seal: dict[str, Any], timeout_s: float
+) -> None:
+    timing = raft_timing(parse(yaml.safe_dump({**good(), "raft": raft, "seal": seal}), FILE))
+    assert timing.election_min_s + timing.silence_tolerance_s == pytest.approx(timeout_s)
+    assert timing.election_min_s == 0.3
+
+
 def test_the_tail_of_the_log_is_configured_and_5000_without_it() -> None:
     assert parse(yaml.safe_dump(good()), FILE).raft.limits == Limits()
     config = good()
@@ -349,6 +367,10 @@ def test_the_tail_of_the_log_is_configured_and_5000_without_it() -> None:
 @pytest.mark.parametrize(
     ("section", "field"),
     [
+        ({"election_timeout": 0.2}, "raft.election_timeout: from 0.3s to 10s"),
+        ({"election_timeout": "11s"}, "raft.election_timeout: from 0.3s to 10s"),
+        ({"election_timeout": "soon"}, "raft.election_timeout"),
+        ({"election_timeout": "6s"}, "raise seal.quorum_loss_grace to 18s"),
         ({"log_tail": 99}, "raft.log_tail"),
         ({"log_tail": 1_000_001}, "raft.log_tail"),
         ({"log_tail": -1}, "raft.log_tail"),

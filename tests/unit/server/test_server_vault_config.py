@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.server.config import ConfigError, NodeConfig
+from holdfast.server.config import ConfigError, NodeConfig, election_timeout_s
 from holdfast.server.config_file import parse
 
 HCL = """
@@ -105,3 +105,22 @@ def test_what_cannot_be_meant_is_refused(before: str, after: str, told: str) -> 
     assert before in HCL
     with pytest.raises(ConfigError, match=told):
         read(HCL.replace(before, after))
+
+
+def with_multiplier(multiplier: str) -> str:
+    return HCL.replace('storage "raft" {', f'storage "raft" {{\n  performance_multiplier = {multiplier}')
+
+
+@pytest.mark.parametrize(
+    ("multiplier", "timeout_s", "grace_s"), [("0", 2, 15), ("1", 1, 15), ('"5"', 5, 15), ("10", 10, 30)]
+)
+def test_the_performance_multiplier_sets_the_election_timeout(multiplier: str, timeout_s: int, grace_s: int) -> None:
+    config = read(with_multiplier(multiplier))
+    assert (election_timeout_s(config), config.seal.grace_s) == (timeout_s, grace_s)
+    assert config.seal.on_quorum_return == "auto"
+
+
+@pytest.mark.parametrize("multiplier", ["11", "-1", "1.5", '"fast"', "true"])
+def test_an_invalid_performance_multiplier_is_rejected(multiplier: str) -> None:
+    with pytest.raises(ConfigError, match="performance_multiplier: write an integer from 0 to 10"):
+        read(with_multiplier(multiplier))
