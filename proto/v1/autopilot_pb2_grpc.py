@@ -5,8 +5,10 @@ import warnings
 
 from holdfast.proto.v1 import autopilot_pb2 as holdfast_dot_proto_dot_v1_dot_autopilot__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.64.3'
 GRPC_VERSION = grpc.__version__
+EXPECTED_ERROR_RELEASE = '1.65.0'
+SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -16,16 +18,19 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    raise RuntimeError(
+    warnings.warn(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in holdfast/proto/v1/autopilot_pb2_grpc.py depends on'
+        + f' but the generated code in holdfast/proto/v1/autopilot_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
+        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
+        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
+        RuntimeWarning
     )
 
 
-class AutopilotServiceStub:
+class AutopilotServiceStub(object):
     """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path.
     """
 
@@ -52,7 +57,7 @@ class AutopilotServiceStub:
                 _registered_method=True)
 
 
-class AutopilotServiceServicer:
+class AutopilotServiceServicer(object):
     """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path.
     """
 
@@ -101,7 +106,7 @@ def add_AutopilotServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AutopilotService:
+class AutopilotService(object):
     """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path.
     """
 

@@ -5,8 +5,10 @@ import warnings
 
 from holdfast.proto.v1 import keys_pb2 as holdfast_dot_proto_dot_v1_dot_keys__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.64.3'
 GRPC_VERSION = grpc.__version__
+EXPECTED_ERROR_RELEASE = '1.65.0'
+SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -16,16 +18,19 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    raise RuntimeError(
+    warnings.warn(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in holdfast/proto/v1/keys_pb2_grpc.py depends on'
+        + f' but the generated code in holdfast/proto/v1/keys_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
+        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
+        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
+        RuntimeWarning
     )
 
 
-class KeysServiceStub:
+class KeysServiceStub(object):
     """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
 
     Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
@@ -105,7 +110,7 @@ class KeysServiceStub:
                 _registered_method=True)
 
 
-class KeysServiceServicer:
+class KeysServiceServicer(object):
     """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
 
     Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
@@ -275,7 +280,7 @@ def add_KeysServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class KeysService:
+class KeysService(object):
     """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
 
     Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of

@@ -5,8 +5,10 @@ import warnings
 
 from holdfast.proto.v1 import kv_pb2 as holdfast_dot_proto_dot_v1_dot_kv__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.64.3'
 GRPC_VERSION = grpc.__version__
+EXPECTED_ERROR_RELEASE = '1.65.0'
+SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -16,16 +18,19 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    raise RuntimeError(
+    warnings.warn(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in holdfast/proto/v1/kv_pb2_grpc.py depends on'
+        + f' but the generated code in holdfast/proto/v1/kv_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
+        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
+        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
+        RuntimeWarning
     )
 
 
-class KvServiceStub:
+class KvServiceStub(object):
     """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
     FAILED_PRECONDITION: use LogicalService there.
 
@@ -106,7 +111,7 @@ class KvServiceStub:
                 _registered_method=True)
 
 
-class KvServiceServicer:
+class KvServiceServicer(object):
     """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
     FAILED_PRECONDITION: use LogicalService there.
 
@@ -274,7 +279,7 @@ def add_KvServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class KvService:
+class KvService(object):
     """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
     FAILED_PRECONDITION: use LogicalService there.
 

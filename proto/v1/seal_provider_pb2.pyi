@@ -36,7 +36,7 @@ class SealProviderHealth(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     type: _builtins.str
-    """"transit", "awskms", "pkcs11" or "age"."""
+    """"transit", "awskms", "azurekeyvault", "gcpckms", "pkcs11" or "age"."""
     priority: _builtins.int
     """The lowest is tried first."""
     health: _builtins.str

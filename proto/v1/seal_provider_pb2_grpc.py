@@ -5,8 +5,10 @@ import warnings
 
 from holdfast.proto.v1 import seal_provider_pb2 as holdfast_dot_proto_dot_v1_dot_seal__provider__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.64.3'
 GRPC_VERSION = grpc.__version__
+EXPECTED_ERROR_RELEASE = '1.65.0'
+SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -16,16 +18,19 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    raise RuntimeError(
+    warnings.warn(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in holdfast/proto/v1/seal_provider_pb2_grpc.py depends on'
+        + f' but the generated code in holdfast/proto/v1/seal_provider_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
+        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
+        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
+        RuntimeWarning
     )
 
 
-class SealProviderServiceStub:
+class SealProviderServiceStub(object):
     """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
     Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
     """
@@ -58,7 +63,7 @@ class SealProviderServiceStub:
                 _registered_method=True)
 
 
-class SealProviderServiceServicer:
+class SealProviderServiceServicer(object):
     """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
     Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
     """
@@ -122,7 +127,7 @@ def add_SealProviderServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SealProviderService:
+class SealProviderService(object):
     """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
     Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
     """

@@ -5,8 +5,10 @@ import warnings
 
 from holdfast.proto.v1 import snapshot_pb2 as holdfast_dot_proto_dot_v1_dot_snapshot__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.64.3'
 GRPC_VERSION = grpc.__version__
+EXPECTED_ERROR_RELEASE = '1.65.0'
+SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -16,16 +18,19 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    raise RuntimeError(
+    warnings.warn(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in holdfast/proto/v1/snapshot_pb2_grpc.py depends on'
+        + f' but the generated code in holdfast/proto/v1/snapshot_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
+        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
+        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
+        RuntimeWarning
     )
 
 
-class SnapshotServiceStub:
+class SnapshotServiceStub(object):
     """The operator's snapshots: the whole replicated state, ciphertext, in one file (proto/snapshot_file.py). Every call
     needs a token with `sudo` on its path.
     """
@@ -53,7 +58,7 @@ class SnapshotServiceStub:
                 _registered_method=True)
 
 
-class SnapshotServiceServicer:
+class SnapshotServiceServicer(object):
     """The operator's snapshots: the whole replicated state, ciphertext, in one file (proto/snapshot_file.py). Every call
     needs a token with `sudo` on its path.
     """
@@ -106,7 +111,7 @@ def add_SnapshotServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SnapshotService:
+class SnapshotService(object):
     """The operator's snapshots: the whole replicated state, ciphertext, in one file (proto/snapshot_file.py). Every call
     needs a token with `sudo` on its path.
     """
