@@ -9,36 +9,47 @@ LEASES ?= 1000
 LIVES  ?= 1000
 SECRETS ?= 100000
 ROUNDS ?= 5
+CASES  ?= 20000
 DIST   ?= dist
 SERVERS ?= holdfast holdfast@4d218e3
 PIP    := $(BIN)/pip --disable-pip-version-check -q
+PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
+INSTALL := PYTHON=$(PYTHON) packaging/install-locked
+NODE_EXTRAS := server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp
+COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
+  --allow-unsafe --no-header
 
-unexport PYTHONDONTWRITEBYTECODE # where it is set, every process compiles the whole product anew
+unexport PYTHONDONTWRITEBYTECODE # otherwise every process compiles the whole product again
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev lint check test test-all simulate leases storm permissions mutants bench bench-requests bench-consensus bench-results chaos chaos-results chaos-tools ssh-server ldap-server login-servers database-servers acme-client fmt proto lock wheels clean kubernetes rabbitmq terraform
+.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate leases storm permissions mutants bench bench-requests bench-consensus bench-results chaos chaos-results chaos-tools fmt proto lock wheels clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 $(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
 	@echo "installing into $(VENV) (a minute or two the first time)"
-	@$(PYTHON) -m venv $(VENV)
-	@$(PIP) install --require-hashes --no-deps -r requirements/build.txt
-	@$(PIP) install --require-hashes --no-deps --no-build-isolation --use-pep517 -r requirements/run.txt
-	@$(PIP) -q uninstall -y holdfast # the name that this had
-	@$(PIP) install --no-build-isolation --no-deps -e .
+	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the name of release 0.1.0
+	@EDITABLE=1 $(INSTALL) $(VENV) run . server
 	@touch $@
 
-$(VENV)/.dev: $(VENV)/.run requirements/dev.txt
-	@echo "installing the development tools into $(VENV)"
-	@$(PIP) install --require-hashes --no-deps --no-build-isolation -r requirements/dev.txt
+$(VENV)/.dev: requirements/build.txt requirements/dev.txt pyproject.toml
+	@echo "installing Holdfast and the development tools into $(VENV) (a few minutes the first time)"
+	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the name of release 0.1.0
+	@EDITABLE=1 $(INSTALL) $(VENV) dev . $(NODE_EXTRAS),chaos,bench,dev
+	@touch $(VENV)/.run $@ # dev.txt contains run.txt
+
+$(VENV)/protoc/.installed: requirements/proto.txt
+	@$(INSTALL) $(@D) proto
 	@touch $@
 
 run: $(VENV)/.run ## start a demonstration cluster on loopback (NODES=5 for five nodes) and follow it until Ctrl-C
 	@$(BIN)/python -m holdfast.client.demo --nodes $(NODES)
 
 dev: $(VENV)/.dev ## install the development tools
+
+system-deps: dev ## install the servers and tools without which some tests are skipped (Debian, root or sudo, micromamba)
+	@tests/install-system-deps $(VENV)
 
 lint: dev ## format, lint, types, import contracts and protocol, without running a test
 	@$(BIN)/ruff format --check --quiet . || { echo "run 'make fmt'"; exit 1; }
@@ -47,17 +58,23 @@ lint: dev ## format, lint, types, import contracts and protocol, without running
 	@$(BIN)/lint-imports --no-logo > $(VENV)/.imports || { cat $(VENV)/.imports; exit 1; }
 	@$(BIN)/buf lint
 
-check: lint ## lint, then tidy, unit, property and simulation tests
-	@$(BIN)/pytest -q -n 2 tests/unit tests/property tests/simulation
+check: lint ## lint, then the unit, property and simulation tests
+	@$(PYTEST) -n 2 -m "not slow" tests/unit tests/property tests/simulation
 
-test: dev vault-clients ssh-server ldap-server login-servers database-servers acme-client ## everything in check's test suites, then integration and end-to-end tests with real processes
-	@$(BIN)/pytest -q -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" --durations=25 \
-	  tests/integration tests/e2e tests/simulation tests/property tests/unit # the long ones first, so that both ends are busy
+# More workers than cores, because tests with real processes mostly wait. The longest suites start first.
+test: dev ## the tests of check, then real clusters; tests that need an absent program or root are skipped
+	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" \
+	  tests/integration tests/e2e tests/simulation tests/property tests/unit
 
-test-all: test kubernetes rabbitmq terraform ## test, then the long ones: repeated kills, searched memories, the chaos harness, full disks, many examples of each property, 300 simulated lives
-	@$(BIN)/pytest -q -n 5 --dist loadfile --no-loadscope-reorder -m "slow or hypothesis" --hypothesis-profile=many --durations=25 \
-	  tests/simulation tests/integration tests/e2e tests/property tests/unit # on two cores: they wait more than they work
+test-long: dev ## the long tests: repeated kills, memory searches, chaos, full disks, installs, more examples, 300 simulations
+	@$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder -m "slow or hypothesis" --hypothesis-profile=many \
+	  tests/simulation tests/integration tests/e2e tests/property tests/unit
 	@$(MAKE) --no-print-directory simulate SEEDS=300
+
+test-all: test test-long ## both
+
+fuzz: dev ## fuzz every parser and encoder for crashes and for cost per byte (CASES=20000, SEED=1)
+	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED)
 
 simulate: dev ## live SEEDS=1000 simulated lives of a cluster (SEEDS=17:17 replays one), in two processes
 	@PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py $(SEEDS)
@@ -65,7 +82,7 @@ simulate: dev ## live SEEDS=1000 simulated lives of a cluster (SEEDS=17:17 repla
 leases: dev ## give LEASES=1000 leases, kill nodes, see that none is lost or outlives its time, and measure
 	@LEASES=$(LEASES) $(BIN)/pytest -q tests/integration/test_leases.py
 
-storm: dev database-servers ## let LEASES=1000 database users end in the same seconds, and measure reads before and meanwhile
+storm: dev ## let LEASES=1000 database users end in the same seconds, and measure reads before and meanwhile
 	@LEASES=$(LEASES) $(BIN)/pytest -q -n 0 -m slow tests/integration/test_lease_storm.py
 
 permissions: dev ## compare LIVES=1000 random lives of mounts, policies, tokens and namespaces with a naive model
@@ -106,84 +123,28 @@ chaos-tools: ## install what the chaos harness uses of the system, where it is m
 	test -z "$$missing" || { apt-get update -qq && \
 	  apt-get install -y -qq --no-install-recommends nftables iproute2 util-linux gcc libc6-dev; } > /dev/null
 
-vault-clients: $(VENV)/.node-vault $(VENV)/vault-client-go $(VENV)/vault/bin/vault ## build and install Vault and what tests try its clients with; Node.js and Go too where missing (Debian; as root)
-
-$(VENV)/.node-vault: tests/clients/node/package-lock.json
-	@command -v npm > /dev/null || { apt-get update -qq && apt-get install -y -qq npm; } > /dev/null
-	@cd tests/clients/node && npm ci --silent --no-audit --no-fund
-	@touch $@
-
-$(VENV)/vault-client-go: tests/clients/go/main.go tests/clients/go/go.sum
-	@command -v go > /dev/null || { apt-get update -qq && apt-get install -y -qq golang-go; } > /dev/null
-	@cd tests/clients/go && go build -o $(abspath $@) .
-
-$(VENV)/vault/bin/vault: # conda-forge's build; without it, tests beside a real Vault are skipped, and say so
-	@if command -v vault > /dev/null; then mkdir -p $(@D) && ln -s "$$(command -v vault)" $@; \
-	else micromamba create -q -y -p $(VENV)/vault -c conda-forge vault=1.21 > /dev/null || \
-	  echo "no vault, and no micromamba that can install it: tests beside a real Vault will be skipped"; fi
-
-kubernetes: $(VENV)/kubernetes/bin/kube-apiserver ## install the API server that logins of pods are tried with (micromamba)
-
-$(VENV)/kubernetes/bin/kube-apiserver:
-	@micromamba create -q -y -p $(VENV)/kubernetes -c conda-forge kubernetes-server=1.34 etcd=3.4 > /dev/null || \
-	  echo "no micromamba that can install a Kubernetes API server: logins of pods will not be tried with it"
-
-rabbitmq: $(VENV)/rabbitmq/bin/rabbitmq-server ## install the RabbitMQ that users are made in (micromamba)
-
-$(VENV)/rabbitmq/bin/rabbitmq-server:
-	@micromamba create -q -y -p $(VENV)/rabbitmq -c conda-forge rabbitmq-server=4.2 > /dev/null || \
-	  echo "no micromamba that can install a RabbitMQ: its users will not be tried with it"
-
-terraform: $(VENV)/terraform/bin/terraform ## install Terraform and its provider for Vault (micromamba)
-
-$(VENV)/terraform/bin/terraform:
-	@micromamba create -q -y -p $(VENV)/terraform -c conda-forge terraform=1.15 terraform-provider-vault=5.9 > /dev/null || \
-	  echo "no micromamba that can install Terraform: clusters will not be managed with it"
-
-ssh-server: ## install the SSH server that tests try certificates with, where it is missing (Debian; as root)
-	@PATH="$$PATH:/usr/sbin" command -v sshd > /dev/null || { apt-get update -qq && \
-	  apt-get install -y -qq --no-install-recommends openssh-server; } > /dev/null
-
-ldap-server: ## install the directory server that logins are tried with, where it is missing (Debian; as root)
-	@PATH="$$PATH:/usr/sbin" command -v slapd > /dev/null || { apt-get update -qq && \
-	  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends slapd; } > /dev/null
-
-login-servers: ## install the RADIUS and Kerberos servers that logins are tried with, where they are missing (Debian; as root)
-	@PATH="$$PATH:/usr/sbin"; command -v freeradius > /dev/null && command -v krb5kdc > /dev/null && \
-	  command -v kadmin.local > /dev/null && command -v kinit > /dev/null || { apt-get update -qq && \
-	  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-	  freeradius krb5-kdc krb5-admin-server krb5-user; } > /dev/null
-
-acme-client: ## install the client of ACME that the PKI engine is tried with, where it is missing (Debian; as root)
-	@command -v lego > /dev/null || { apt-get update -qq && \
-	  apt-get install -y -qq --no-install-recommends lego; } > /dev/null
-
-database-servers: ## install the databases that tests make users in, where they are missing (Debian; as root)
-	@ls /usr/lib/postgresql/*/bin/initdb > /dev/null 2>&1 && command -v mariadbd > /dev/null || { apt-get update -qq && \
-	  apt-get install -y -qq --no-install-recommends postgresql mariadb-server; } > /dev/null
-
 fmt: dev ## format the code
 	@$(BIN)/ruff format --quiet .
 	@$(BIN)/ruff check --fix --quiet .
 
-proto: dev ## generate the stubs from proto/v1/*.proto
-	@$(BIN)/python -m grpc_tools.protoc -Isrc --python_out=src --grpc_python_out=src \
+proto: dev $(VENV)/protoc/.installed ## generate the stubs from proto/v1/*.proto (needs Python 3.11 or 3.12)
+	@$(VENV)/protoc/bin/python -m grpc_tools.protoc -Isrc --python_out=src --grpc_python_out=src \
 	  --plugin=protoc-gen-mypy=$(BIN)/protoc-gen-mypy --mypy_out=quiet:src \
 	  --plugin=protoc-gen-mypy_grpc=$(BIN)/protoc-gen-mypy_grpc --mypy_grpc_out=quiet:src \
 	  src/holdfast/proto/v1/*.proto
 
-lock: ## write requirements/*.txt from pyproject.toml
-	@$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
-	  --allow-unsafe --no-header --output-file requirements/build.txt requirements/build.in
-	@$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
-	  --allow-unsafe --no-header --extra server --output-file requirements/run.txt pyproject.toml
-	@$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
-	  --allow-unsafe --no-header --all-extras --constraint requirements/run.txt \
-	  --output-file requirements/dev.txt pyproject.toml
+lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (with Python 3.11)
+	@$(COMPILE) -o requirements/build.txt requirements/build.in
+	@$(COMPILE) -o requirements/proto.txt -c requirements/build.txt requirements/proto.in
+	@$(COMPILE) -o requirements/run.txt --extra server pyproject.toml
+	@$(COMPILE) -o requirements/dev.txt -c requirements/run.txt --all-extras pyproject.toml
+	@$(COMPILE) -o requirements/full.txt -c requirements/dev.txt --extra $(NODE_EXTRAS) pyproject.toml
+	@$(COMPILE) -o requirements/lowest.txt -c requirements/lowest.in --extra server pyproject.toml
+	@$(COMPILE) -o requirements/protobuf6.txt -c requirements/protobuf6.in pyproject.toml
 
 wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client into DIST=dist
 	@rm -rf build packaging/client/build # what an earlier source left there would be packed too
-	@$(PIP) wheel --no-deps -w $(DIST) . ./packaging/client
+	@$(PIP) wheel --no-index --no-deps --no-build-isolation -w $(DIST) . ./packaging/client
 	@rm -rf src/holdfast_client.egg-info # or a checkout would seem to have both
 
 clean: ## remove what make built (not the demonstration cluster's data)

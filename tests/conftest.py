@@ -17,6 +17,8 @@ from support.examples import USUALLY, depend_on_the_test_alone
 
 from holdfast.client import local_node
 
+pytest_plugins = ["support.prerequisites"]
+
 # The same examples each time, so that a change fails by its own doing. `make test-all` tries many, and
 # --hypothesis-profile=explore others each time.
 settings.register_profile("few", deadline=None, derandomize=True, max_examples=USUALLY)

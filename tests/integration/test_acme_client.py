@@ -2,7 +2,6 @@
 
 import os
 import secrets
-import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ import pytest
 from cryptography import x509
 from support.dns_server import DnsServer
 from support.hvac_clients import hvac_client
+from support.prerequisites import require
 from support.running import Running
 
 
@@ -27,8 +27,7 @@ class Lego:
 
     def __call__(self, *arguments: str, domain: str, **environment: str) -> str:
         assert self.directory.startswith("https://127.0.0.1:")
-        program = shutil.which("lego")
-        assert program is not None, "lego is not installed: make acme-client"
+        program = require("lego")
         command = [
             program, "--server", self.directory, "--accept-tos", "--email", "ada@example.com", "--path",
             str(self.folder), "--domains", domain, "--dns.resolvers", self.names.address, *arguments,

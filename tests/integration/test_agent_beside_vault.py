@@ -12,6 +12,7 @@ import hvac
 import pytest
 import requests
 from support.command import Holdfast
+from support.prerequisites import require
 from support.running import Running, eventually
 from support.vault_server import vault_command
 
@@ -171,7 +172,7 @@ def test_programs_use_it_with_their_own_libraries(running: Running, agents: tupl
         assert client.secrets.kv.v2.read_secret_version("app", raise_on_deleted_version=True)["data"]["data"] == {
             "a": "1"
         }
-        command = ["curl", "-sS", "--unix-socket", f"{agent.home}/sock", "http://localhost/v1/secret/data/app"]
+        command = [require("curl"), "-sS", "--unix-socket", f"{agent.home}/sock", "http://localhost/v1/secret/data/app"]
         assert '"a":"1"' in subprocess.run(command, capture_output=True, text=True, check=True).stdout
         environment = {"VAULT_ADDR": f"http://127.0.0.1:{agent.ports[1]}", "HOME": str(agent.home)}
         read = [vault_command(), "kv", "get", "-field=a", "-mount=secret", "app"]

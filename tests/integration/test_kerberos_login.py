@@ -14,6 +14,7 @@ from structlog.testing import capture_logs
 from support.command import Holdfast
 from support.core_node import CoreNode
 from support.kdc import PASSWORD, SERVICE, Kerberos, kerberos
+from support.prerequisites import require
 from support.running import Running
 from support.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.vault_server import vault_command
@@ -129,7 +130,8 @@ def test_clients_of_kerberos_log_in_by_http(
     assert "staff" in found
     port, ca = running.cluster.nodes[0].api_address.rpartition(":")[2], str(running.cluster.ca_file)
     address = f"https://localhost:{port}"
-    curl = ["curl", "-sS", "--negotiate", "-u", ":", "--cacert", ca, "-X", "POST", f"{address}/v1/auth/kerberos/login"]
+    options = ["-sS", "--negotiate", "-u", ":", "--cacert", ca, "-X", "POST"]
+    curl = [require("curl"), *options, f"{address}/v1/auth/kerberos/login"]
     answer = subprocess.run(curl, capture_output=True, text=True, timeout=60, check=True)
     assert json.loads(answer.stdout)["auth"]["metadata"]["user"] == "ada", answer.stdout
     realm.run("kadmin.local", stdin=f"ktadd -k {tmp_path}/ada -norandkey ada\n")

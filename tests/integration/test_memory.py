@@ -58,6 +58,7 @@ def put_and_get(running: Running) -> None:
             assert client.kv.get(f"{NAME}/{number % 20}").data == {"v": VALUE}
 
 
+@pytest.mark.requires("root")
 def test_a_sealed_node_holds_no_key_in_its_memory(
     running: Running, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -67,10 +68,6 @@ def test_a_sealed_node_holds_no_key_in_its_memory(
     keys = keys_of(running, node, tmp_path)
     contents = {"a value": VALUE.encode(), "a name": NAME.encode(), "the token": running.token.encode()}
     put_and_get(running)
-    if os.geteuid() != 0:
-        with pytest.raises(PermissionError):
-            find(pid, keys)
-        return
     unsealed = find(pid, keys | contents)
     for name in ("root key", "key of term 1", "name key, first half", "name key, second half", "request key"):
         assert unsealed[name], f"the search does not find the {name} where it must be"
@@ -93,8 +90,7 @@ def test_a_node_leaves_no_core_dump_and_its_memory_is_locked_and_private(running
     assert process.joinpath("mem").stat().st_uid == 0  # of a process that is not dumpable, whoever runs it (proc(5))
     if os.geteuid() != 0:
         with pytest.raises(PermissionError):
-            process.joinpath("limits").read_text()
-        return
+            find(node.process.pid, {"a value": VALUE.encode()})
     limits = {line[:26].strip(): line[26:].split() for line in process.joinpath("limits").read_text().splitlines()}
     assert limits["Max core file size"][:2] == ["0", "0"]
     if has_lock_capability():

@@ -1,7 +1,6 @@
 """What the memory of a node with an unseal provider holds once it is sealed: nothing that opens the stored wrap."""
 
 import contextlib
-import os
 import shutil
 from pathlib import Path
 from typing import Any
@@ -19,10 +18,9 @@ from holdfast.storage.rocksdb import RocksStore
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.requires("root")  # to read the memory of a process that is not dumpable
 @pytest.mark.timeout(300)
 def test_a_sealed_node_holds_neither_the_root_key_nor_a_wrapping_key_nor_the_provider_s_secret(tmp_path: Path) -> None:
-    if os.geteuid() != 0:
-        return  # only root may read the memory of a process that is not dumpable
     identity = pyrage.x25519.Identity.generate()
     key_file = tmp_path / "identity"
     key_file.write_text(f"{identity}\n")

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -15,6 +14,7 @@ from urllib.parse import parse_qs, urljoin, urlsplit
 import pytest
 import requests
 from support.core_node import CoreNode
+from support.prerequisites import require
 from support.running import Running
 
 from holdfast.auth.jwt import OidcMethod
@@ -29,8 +29,8 @@ PROVIDER = Path(__file__).parents[1] / "clients/node/provider.js"
 def provider() -> Iterator[str]:
     """Its URL."""
     (port,) = free_ports(1)
-    node = shutil.which("node")
-    assert node, "there is no Node.js: run `make vault-clients`"
+    node = require("node")
+    require("node-modules")
     process = subprocess.Popen(
         [node, PROVIDER, str(port), "holdfast", "s3cr3t+/ &", COMMAND_URI], cwd=PROVIDER.parent, stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL, text=True,

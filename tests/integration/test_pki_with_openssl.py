@@ -10,6 +10,7 @@ from pathlib import Path
 import hvac
 import pytest
 from support.hvac_clients import hvac_client
+from support.prerequisites import require
 from support.running import Running
 
 
@@ -31,7 +32,7 @@ def client(running: Running) -> hvac.Client:
 
 
 def openssl(*arguments: str | Path) -> str:
-    done = subprocess.run(["openssl", *map(str, arguments)], capture_output=True, text=True, check=False)
+    done = subprocess.run([require("openssl"), *map(str, arguments)], capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{done.stdout}\n{done.stderr}"
     return done.stdout + done.stderr
 
@@ -78,7 +79,7 @@ def test_a_certificate_serves_tls_is_verified_strictly_and_counts_no_more_when_r
 
     files["crl"].write_text(pki.read_crl())
     done = subprocess.run(
-        ["openssl", *map(str, [*strictly, *later, "-crl_check", "-CRLfile", files["crl"], files["leaf"]])],
+        [require("openssl"), *map(str, [*strictly, *later, "-crl_check", "-CRLfile", files["crl"], files["leaf"]])],
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode != 0

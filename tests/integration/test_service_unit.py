@@ -23,6 +23,7 @@ def service() -> configparser.SectionProxy:
     return unit["Service"]
 
 
+@pytest.mark.requires("systemd-analyze")
 def test_systemd_takes_the_unit(tmp_path: Path) -> None:
     here = tmp_path / UNIT.name
     here.write_text(UNIT.read_text().replace("/opt/holdfast/bin", str(PROGRAMS)))
@@ -35,6 +36,7 @@ def test_systemd_takes_the_unit(tmp_path: Path) -> None:
     assert (checked.returncode, said) == (0, [])
 
 
+@pytest.mark.requires("pidof", "/bin/kill")
 def test_its_commands_start_and_reload_a_node(service: configparser.SectionProxy) -> None:
     program, *arguments = shlex.split(service["ExecStart"])
     assert arguments == ["--config", "/etc/holdfast/node.yaml"]

@@ -1,9 +1,8 @@
 """What the SSH engine signs, tried with OpenSSH: its server trusts the authority and nothing else, and its client
-knows the host by a certificate, too. `make ssh-server` installs what is missing."""
+knows the host by a certificate, too."""
 
 import getpass
 import os
-import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -12,12 +11,13 @@ from pathlib import Path
 
 import pytest
 from support.core_node import CoreNode
+from support.prerequisites import require
 
 from holdfast.client.local_node import free_ports
 from holdfast.engines.ssh import SshEngine
 
 ME = getpass.getuser()
-SSHD = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin") or "/usr/sbin/sshd"
+pytestmark = pytest.mark.requires("sshd", "ssh", "ssh-keygen")
 
 Login = Callable[..., subprocess.CompletedProcess[str]]
 
@@ -46,7 +46,7 @@ StrictModes no
 PidFile none
 """)
     with (folder / "log").open("wb") as log:
-        server = subprocess.Popen([SSHD, "-D", "-e", "-f", str(folder / "sshd_config")], stderr=log)
+        server = subprocess.Popen([require("sshd"), "-D", "-e", "-f", str(folder / "sshd_config")], stderr=log)
     try:
         end = time.monotonic() + 30
         while "Server listening" not in (told := (folder / "log").read_text()):

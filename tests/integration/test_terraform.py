@@ -1,5 +1,5 @@
 """Terraform with HashiCorp's provider for Vault, both unmodified, manages a cluster: what was written is found as it
-was written, changes are changes and no more, and in the end nothing is left. `make terraform` installs them."""
+was written, changes are changes and no more, and in the end nothing is left."""
 
 import json
 import os
@@ -8,19 +8,18 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from support.prerequisites import require
 from support.running import Running
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.requires("terraform", "terraform-provider-vault")]
 
 ROOT = Path(__file__).parents[2]
-INSTALLED = ROOT / ".venv/terraform"
 
 
 def test_what_terraform_manages_is_as_it_says(running: Running, tmp_path: Path) -> None:
-    if not (INSTALLED / "bin/terraform").exists():
-        pytest.skip("NOT TRIED WITH TERRAFORM: install micromamba, then run `make terraform`")
     shutil.copy(ROOT / "tests/clients/terraform/main.tf", tmp_path)
-    mirror = f'provider_installation {{\n  filesystem_mirror {{\n    path = "{INSTALLED}/plugins"\n  }}\n}}\n'
+    plugins = require("terraform-provider-vault")
+    mirror = f'provider_installation {{\n  filesystem_mirror {{\n    path = "{plugins}"\n  }}\n}}\n'
     (tmp_path / "terraformrc").write_text(mirror)
     environment = {
         "PATH": os.environ["PATH"], "HOME": str(tmp_path), "TF_CLI_CONFIG_FILE": str(tmp_path / "terraformrc"),
@@ -30,7 +29,7 @@ def test_what_terraform_manages_is_as_it_says(running: Running, tmp_path: Path) 
 
     def terraform(*words: str) -> str:
         ended = subprocess.run(
-            [INSTALLED / "bin/terraform", *words], env=environment, cwd=tmp_path, capture_output=True, text=True,
+            [require("terraform"), *words], env=environment, cwd=tmp_path, capture_output=True, text=True,
             timeout=300, check=False,
         )  # fmt: skip
         assert ended.returncode == 0, (words, ended.stdout[-8000:], ended.stderr[-8000:])

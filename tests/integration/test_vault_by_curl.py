@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.prerequisites import require
 from support.running import Running
 
 Curl = Callable[..., tuple[int, str]]
@@ -21,7 +22,7 @@ def curl(running: Running) -> Curl:
     [address] = running.cluster.addresses[:1]
 
     def run(path: str, *arguments: str, token: str = running.token) -> tuple[int, str]:
-        command = ["curl", "-sS", "--cacert", str(running.cluster.ca_file), "-w", "\n%{http_code}", *arguments]
+        command = [require("curl"), "-sS", "--cacert", str(running.cluster.ca_file), "-w", "\n%{http_code}", *arguments]
         header = [
             "-H",
             f"X-Holdfast-Request-Id: {secrets.token_hex(16)}-1",

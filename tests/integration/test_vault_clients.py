@@ -1,5 +1,5 @@
 """Clients of Vault in other languages, unmodified, against three real nodes over TLS: from making the keys to sealing,
-and on while the node that leads is killed. `make vault-clients` builds them; hvac is in test_vault_client.py.
+and on while the node that leads is killed. hvac is in test_vault_client.py.
 
 A story is a program in tests/clients. It prints "kill <address>", goes on when it is answered, and ends with "done".
 """
@@ -10,22 +10,27 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from support.prerequisites import require
 from support.running import started_cluster, with_leases
 
 ROOT = Path(__file__).parents[2]
-STORIES = {
-    "node-vault": ["node", str(ROOT / "tests/clients/node/story.js")],
-    "go": [str(ROOT / ".venv/vault-client-go")],
-}
 
 
-@pytest.mark.parametrize("client", STORIES)
+def command_of(client: str) -> list[str]:
+    if client == "go":
+        return [require("vault-client-go")]
+    require("node-modules")
+    return [require("node"), str(ROOT / "tests/clients/node/story.js")]
+
+
+@pytest.mark.parametrize("client", ["node-vault", "go"])
 def test_a_client_finds_everything_where_vault_has_it(client: str) -> None:
+    command = command_of(client)
     with started_cluster(prepare=with_leases) as cluster:
         addresses = " ".join(f"https://{node.api_address}" for node in cluster.nodes)
         environment = {**os.environ, "VAULT_ADDRS": addresses, "VAULT_CACERT": str(cluster.ca_file.resolve())}
         with subprocess.Popen(
-            STORIES[client], env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
             text=True,
         ) as story:  # fmt: skip
             assert story.stdin is not None

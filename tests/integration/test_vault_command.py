@@ -1,5 +1,5 @@
 """The real `vault` command, unmodified, against three real nodes over TLS: from making the keys to sealing, and on
-while the node that leads is killed. `make vault-clients` provides it.
+while the node that leads is killed.
 
 Answers are read as scripts read them: by words of the text, `-field`, `-format=json` and exit codes.
 """

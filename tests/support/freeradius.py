@@ -1,10 +1,11 @@
 """A real RADIUS server (FreeRADIUS) on loopback, with one person."""
 
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+from support.prerequisites import require
 
 from holdfast.client.local import free_ports
 
@@ -67,9 +68,8 @@ server default {{
 
 @contextmanager
 def freeradius(folder: Path) -> Iterator[int]:
-    """The port of one that answers, ended at the end. `make login-servers` installs it."""
-    program = shutil.which("freeradius", path="/usr/sbin:/usr/local/sbin") or shutil.which("radiusd")
-    assert program, "there is no freeradius: run `make login-servers`"
+    """The port of one that answers, ended at the end."""
+    program = require("freeradius")
     (port,) = free_ports(1)
     (folder / "radiusd.conf").write_text(_CONFIGURATION.format(secret=SECRET, port=port))
     (folder / "users").write_text(f'ada Cleartext-Password := "{PASSWORD}"\n')

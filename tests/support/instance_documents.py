@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.client_certificates import certificate_of
 from support.moto_server import REGION
+from support.prerequisites import require
 
 ACCOUNT = "123456789012"
 
@@ -48,7 +49,8 @@ def message(key: rsa.RSAPrivateKey | dsa.DSAPrivateKey, text: bytes, *how: str) 
         signer = Path(folder, "signer.pem")
         secret = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
         signer.write_text(certificate_of(key) + secret)
-        command = ["openssl", "cms", "-sign", "-signer", str(signer), "-outform", "DER", "-binary", "-nodetach"]
+        openssl = require("openssl")
+        command = [openssl, "cms", "-sign", "-signer", str(signer), "-outform", "DER", "-binary", "-nodetach"]
         return subprocess.run(
             [*command, "-stream", "-nocerts", *how], input=text, capture_output=True, check=True
         ).stdout

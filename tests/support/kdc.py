@@ -1,12 +1,13 @@
 """A real Kerberos server (MIT's) on loopback, with one person and one service."""
 
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+
+from support.prerequisites import require
 
 from holdfast.client.local import free_ports
 
@@ -25,8 +26,7 @@ class Kerberos:
     def run(self, command: str, stdin: str = "") -> str:
         """Carry out one of its programs."""
         name, *words = command.split()
-        program = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
-        assert program, f"there is no {name}: run `make login-servers`"
+        program = require(name)
         ended = subprocess.run(
             [program, *words], env={**os.environ, **self.environment}, input=stdin, capture_output=True, text=True,
             timeout=60, check=False,
@@ -75,8 +75,9 @@ def kerberos(folder: Path) -> Iterator[Kerberos]:
     for person in ("ada", "ada/admin"):
         found.run("kadmin.local", stdin=f'addprinc -pw "{PASSWORD}" {person}\n')
     found.run("kadmin.local", stdin=f"addprinc -randkey {SERVICE}\nktadd -k {folder}/keytab {SERVICE}\n")
-    program = shutil.which("krb5kdc", path="/usr/sbin:/usr/local/sbin")
-    with subprocess.Popen([str(program), "-n"], env={**os.environ, **environment}, stderr=subprocess.PIPE) as process:
+    with subprocess.Popen(
+        [require("krb5kdc"), "-n"], env={**os.environ, **environment}, stderr=subprocess.PIPE
+    ) as process:
         try:
             assert process.stderr is not None
             assert any(b"starting" in line for line in process.stderr), "krb5kdc ended"

@@ -1,7 +1,6 @@
 """A real Kubernetes API server on loopback, with etcd below it and nothing else: it makes and reviews tokens."""
 
 import json
-import shutil
 import ssl
 import subprocess
 import time
@@ -13,11 +12,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import pytest
+from support.prerequisites import require
 
 from holdfast.client.local import free_ports
 
-ROOT = Path(__file__).parents[2]
 ADMIN = "admin-of-the-cluster"
 
 
@@ -52,21 +50,10 @@ class KubeServer:
         return str(made["status"]["token"])
 
 
-def _programs() -> tuple[str, str]:
-    """What `make kubernetes` installs, or the machine's own."""
-    found = [
-        shutil.which(name, path=f"{ROOT}/.venv/kubernetes/bin") or shutil.which(name)
-        for name in ("etcd", "kube-apiserver")
-    ]
-    if not all(found):
-        pytest.skip("NOT TRIED WITH A REAL KUBERNETES: install micromamba, then run `make kubernetes`")
-    return str(found[0]), str(found[1])
-
-
 @contextmanager
 def kube_server(folder: Path) -> Iterator[KubeServer]:
     """One that answers, ended at the end."""
-    etcd, apiserver = _programs()
+    etcd, apiserver = require("etcd"), require("kube-apiserver")
     client, peer, port = free_ports(3)
     subprocess.run(["openssl", "genrsa", "-out", folder / "accounts.key", "2048"], check=True, capture_output=True)
     (folder / "tokens.csv").write_text(f"{ADMIN},admin,admin,system:masters\n")

@@ -13,6 +13,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pymysql
+from support.prerequisites import require
 
 from holdfast.client.local import free_ports
 
@@ -27,8 +28,7 @@ class MariaDb:
     """See the module. It runs as the user mysql where the tests run as root, which it refuses."""
 
     def __init__(self, folder: Path) -> None:
-        program = shutil.which("mariadbd", path=f"{os.environ['PATH']}:/usr/sbin")
-        assert program is not None, "MariaDB is not installed: make database-servers"
+        program = require("mariadbd")
         self._folder, self._user = folder, pwd.getpwnam("mysql").pw_name if os.geteuid() == 0 else None
         [self.port] = free_ports(1)
         if self._user:

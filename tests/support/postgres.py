@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import psycopg
+from support.prerequisites import require
 
 from holdfast.benchmarks.processes import family
 from holdfast.client.local import free_ports
@@ -26,10 +27,7 @@ class Postgres:
     """See the module. It runs as the user postgres where the tests run as root, which it refuses."""
 
     def __init__(self, folder: Path, address: str, port: int, *, tls: bool) -> None:
-        found = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: float(path.parent.name))
-        where = found[-1] if found else Path(shutil.which("postgres") or "/missing/postgres").parent
-        assert where.joinpath("initdb").exists(), "PostgreSQL is not installed: make database-servers"
-        self._programs, self._folder = where, folder
+        self._programs, self._folder = Path(require("initdb")).resolve().parent, folder
         self._user = pwd.getpwnam("postgres").pw_name if os.geteuid() == 0 else None
         self.port, self._address, self._tls = port, address, tls
         (folder / "password").write_text(PASSWORD)

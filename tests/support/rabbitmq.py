@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import time
 import urllib.error
@@ -14,11 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import pytest
+from support.prerequisites import require
 
 from holdfast.client.local import free_ports
 
-ROOT = Path(__file__).parents[2]
 ADMIN, PASSWORD = "engine", "s3cr3t-of-the-engine"
 
 
@@ -47,11 +45,9 @@ class RabbitMq:
 
 @contextmanager
 def rabbitmq(folder: Path) -> Iterator[RabbitMq]:
-    """One that answers, ended at the end. `make rabbitmq` installs it."""
-    installed = ROOT / ".venv/rabbitmq"
-    program = shutil.which("rabbitmq-server", path=f"{installed}/bin")
-    if program is None:
-        pytest.skip("NOT TRIED WITH A REAL RABBITMQ: install micromamba, then run `make rabbitmq`")
+    """One that answers, ended at the end."""
+    program = require("rabbitmq-server")
+    installed = Path(program).parents[1]
     amqp, web, between, names = free_ports(4)
     (folder / "definitions.json").write_text(
         json.dumps(

@@ -1,12 +1,13 @@
 """A real rsyslogd of its own: no system socket, its files in a folder. Its tests fail where it is missing."""
 
 import contextlib
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+
+from support.prerequisites import require
 
 from holdfast.client.local_node import free_ports
 
@@ -40,8 +41,7 @@ class Rsyslog:
         return self.folder / "messages"
 
     def start(self) -> None:
-        found = shutil.which("rsyslogd", path="/usr/sbin:/sbin:/usr/bin:/usr/local/sbin")
-        assert found, "rsyslogd is not installed; see .ci/run"
+        found = require("rsyslogd")
         configuration = self.folder / "rsyslog.conf"
         configuration.write_text(_CONFIGURATION.format(folder=self.folder, port=self.port))
         arguments = [found, "-n", "-f", str(configuration), "-i", str(self.folder / "pid")]

@@ -1,6 +1,5 @@
 """A real directory server (OpenLDAP) on loopback, with two people and two groups."""
 
-import shutil
 import socket
 import subprocess
 import time
@@ -8,6 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+
+from support.prerequisites import require
 
 from holdfast.client.local import free_ports
 
@@ -54,9 +55,8 @@ def _entries() -> str:
 
 @contextmanager
 def slapd(folder: Path) -> Iterator[Slapd]:
-    """One that answers, ended at the end. `make ldap-server` installs it."""
-    program = shutil.which("slapd", path="/usr/sbin:/usr/local/sbin") or shutil.which("slapd")
-    assert program, "there is no slapd: run `make ldap-server`"
+    """One that answers, ended at the end."""
+    program = require("slapd")
     certificate, key = folder / "server.crt", folder / "server.key"
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",

@@ -1,4 +1,4 @@
-"""A token of SoftHSM 2 with an AES key in it, in a folder of its own. Its tests fail where it is missing."""
+"""A token of SoftHSM 2 with an AES key in it, in a folder of its own."""
 
 import os
 import subprocess
@@ -6,11 +6,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-MODULES = (
-    "/usr/lib/softhsm/libsofthsm2.so",
-    "/usr/lib64/pkcs11/libsofthsm2.so",
-    "/usr/local/lib/softhsm/libsofthsm2.so",
-)
+from support.prerequisites import require
+
 PIN, SO_PIN = "1234-abcd", "5678-efgh"
 
 _MAKE_KEY = """
@@ -63,9 +60,8 @@ class SoftHsm:
 
 
 def make_softhsm(folder: Path, *, token: str = "holdfast", key: str = "seal") -> SoftHsm:
-    """A new token with one key. Raises AssertionError when SoftHSM is not installed."""
-    module = next((name for name in MODULES if Path(name).exists()), None)
-    assert module is not None, "SoftHSM 2 is not installed: apt-get install softhsm2"
+    """A new token with one key. Skips the test if SoftHSM is not installed."""
+    module = require("softhsm2")
     tokens = folder / "tokens"
     tokens.mkdir(parents=True)
     conf = folder / "softhsm2.conf"

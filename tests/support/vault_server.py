@@ -2,21 +2,18 @@
 
 import contextlib
 import os
-import shutil
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import hvac
-import pytest
 import requests
+from support.prerequisites import require
 
 from holdfast.client.local_node import LOOPBACK, free_ports
 
-ROOT = Path(__file__).parents[2]
 TOKEN = "root-of-the-source"
 
 
@@ -33,12 +30,8 @@ class VaultServer:
 
 
 def vault_command() -> str:
-    """The binary that `make vault-clients` installs, or the machine's own. Skips the test where there is neither."""
-    installed = ROOT / ".venv/vault/bin/vault"
-    found = str(installed) if installed.exists() else shutil.which("vault")
-    if not found:
-        pytest.skip("NOT TRIED BESIDE A REAL VAULT: install vault or micromamba, then run `make vault-clients`")
-    return found
+    """The path of the Vault binary. Skips the test if it is absent."""
+    return require("vault")
 
 
 @contextlib.contextmanager

@@ -2,12 +2,12 @@
 
 import re
 import shlex
-import subprocess
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
 import click
+from support.checkout import tracked
 
 from holdfast.client.cli.argv import Vocabulary, normalize
 from holdfast.client.cli.main import cli as holdfast
@@ -16,14 +16,6 @@ from holdfast.server.main import cli as holdfastd
 ROOT = Path(__file__).resolve().parents[2]
 LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(#[^)\s]*)?\)")
 NAMED = re.compile(r"\b(docs/[\w-]+\.md)(#[\w-]+)?")
-
-
-def tracked(*patterns: str) -> list[Path]:
-    listing = subprocess.run(
-        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *patterns],
-        cwd=ROOT, capture_output=True, text=True, check=True,
-    )  # fmt: skip
-    return [ROOT / line for line in listing.stdout.splitlines() if (ROOT / line).is_file()]
 
 
 @cache

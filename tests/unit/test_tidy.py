@@ -1,23 +1,18 @@
 """Project rules that a linter cannot check. Run like any other test."""
 
+import importlib
 import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
+from support.checkout import tracked
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = ["proto", "storage", "cluster", "core", "engines", "auth", "audit_devices", "gateways", "server"]
 FOLDERS += ["client", "chaos", "benchmarks"]
-
-
-def tracked(*patterns: str) -> list[Path]:
-    listing = subprocess.run(
-        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *patterns],
-        cwd=ROOT, capture_output=True, text=True, check=True,
-    )  # fmt: skip
-    return [ROOT / line for line in listing.stdout.splitlines() if (ROOT / line).is_file()]
 
 
 def sources() -> list[Path]:
@@ -55,19 +50,21 @@ def test_only_the_named_drivers_import_the_dangerous_libraries() -> None:
 def test_no_test_is_skipped_silently() -> None:
     for path in tracked("tests/*.py"):
         for line in path.read_text().splitlines():
-            if path.name != "test_tidy.py":
-                assert not re.search(r"pytest\.(mark\.)?(skip|xfail)(?!\(\"NOT TRIED )", line), f"{path}: {line}"
+            if path.name not in ("test_tidy.py", "prerequisites.py"):
+                assert not re.search(r"pytest\.(mark\.)?(skip|xfail|importorskip)", line), f"{path}: use `require`"
 
 
-def test_generated_stubs_are_what_the_protos_generate(tmp_path: Path) -> None:
-    protos = sorted((ROOT / "proto" / "v1").glob("*.proto"))
-    subprocess.run(
-        [sys.executable, "-m", "grpc_tools.protoc", f"-I{ROOT / 'src'}", f"--python_out={tmp_path}",
-         f"--grpc_python_out={tmp_path}", *(f"{ROOT}/src/holdfast/proto/v1/{p.name}" for p in protos)],
-        check=True,
-    )  # fmt: skip
-    for path in sorted((tmp_path / "holdfast" / "proto" / "v1").glob("*.py")):
-        assert path.read_text() == (ROOT / "proto" / "v1" / path.name).read_text(), f"{path.name}: run 'make proto'"
+def test_generated_stubs_describe_the_protos() -> None:
+    """CI also compares the text with what `make proto` writes; that needs a generator in a separate environment."""
+    command = [Path(sys.executable).with_name("buf"), "build", "--exclude-source-info", "--exclude-imports"]
+    built = subprocess.run([*command, "--as-file-descriptor-set", "-o", "-"], cwd=ROOT, capture_output=True, check=True)
+    files = FileDescriptorSet.FromString(built.stdout).file
+    assert len(files) == len(list((ROOT / "proto" / "v1").glob("*.proto")))
+    for file in files:
+        stub = importlib.import_module(file.name.removesuffix(".proto").replace("/", ".") + "_pb2")
+        generated = FileDescriptorProto.FromString(stub.DESCRIPTOR.serialized_pb)
+        expected = re.sub(r" *json_name: .*\n", "", str(file))  # which protoc leaves out of Python stubs
+        assert str(generated) == expected, f"{file.name}: run 'make proto'"
 
 
 @pytest.mark.parametrize("name", ["README.md", "CHANGELOG.md", "LICENSE", "DESIGN.md", "Makefile"])

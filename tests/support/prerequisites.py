@@ -1,0 +1,100 @@
+"""The one way to skip a test: it needs a program that is not installed, or root.
+
+Call `require` where the program is used, or mark the test `@pytest.mark.requires("git", "root")`. The closing summary
+counts the skipped tests by reason, and with `--no-skips` any skip fails the run. A new program also needs a line in
+tests/install-system-deps.
+"""
+
+import os
+import shutil
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+
+_VENV = Path(sys.prefix)
+_NEEDS = "needs "
+
+_FILES = {
+    "softhsm2": [
+        Path(folder, "libsofthsm2.so") for folder in ("/usr/lib/softhsm", "/usr/lib64/pkcs11", "/usr/local/lib/softhsm")
+    ],
+    "node-modules": [ROOT / "tests/clients/node/node_modules"],
+    "vault-client-go": [_VENV / "vault-client-go"],
+    "terraform-provider-vault": [_VENV / "terraform/plugins"],
+}
+"""Prerequisites that are not found by a search of PATH, with their possible locations."""
+
+
+def require(name: str) -> str:
+    """Return the path of a program, or skip the calling test if it is absent. "root" skips for every other user."""
+    found = _find(name)
+    if found is None:
+        pytest.skip(_NEEDS + name)
+    return found
+
+
+def _find(name: str) -> str | None:
+    if name == "root":
+        return name if os.geteuid() == 0 else None
+    if name in _FILES:
+        return next((str(path) for path in _FILES[name] if path.exists()), None)
+    installed = [_VENV / prefix / "bin" for prefix in ("vault", "kubernetes", "rabbitmq", "terraform", "newest-python")]
+    postgres = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: -float(path.parent.name))
+    system = [os.environ.get("PATH", os.defpath), *postgres, "/usr/local/sbin", "/usr/sbin", "/sbin"]
+    # The system comes first: a conda prefix also has programs such as openssl, which tests run by name.
+    return shutil.which(name, path=os.pathsep.join(map(str, [*system, *installed])))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--no-skips", action="store_true", help="fail if any test is skipped")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", 'requires(*names): skip unless these programs are installed ("root": the user)')
+    config.pluginmanager.register(_Skips(config))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    for marker in item.iter_markers("requires"):
+        for name in marker.args:
+            require(name)
+
+
+class _Skips:
+    """Counts skipped tests. Under xdist, the controller receives the reports of all workers."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._forbidden = config.getoption("--no-skips")
+        self._reasons: Counter[str] = Counter()
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport | pytest.CollectReport) -> None:
+        if report.skipped:
+            reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else "expected to fail"
+            self._reasons[reason.removeprefix("Skipped: ")] += 1
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        self.pytest_runtest_logreport(report)
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if self._forbidden and self._reasons and session.exitstatus == pytest.ExitCode.OK:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        if not self._reasons:
+            return
+        write = terminalreporter.write_line
+        terminalreporter.section(f"skipped tests: {self._reasons.total()}", yellow=True)
+        for reason, count in sorted(self._reasons.items()):
+            write(f"{count:5}  {reason}")
+        if self._reasons.keys() - {_NEEDS + "root"}:
+            write("To install the missing programs, run `make system-deps`.")
+        if _NEEDS + "root" in self._reasons:
+            write("To include the tests that need root, run the same command as root.")
+        if self._forbidden:
+            write("FAILED: --no-skips does not allow skipped tests.", red=True)
