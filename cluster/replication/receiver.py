@@ -35,6 +35,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import Batch, Change, Precondition, Put, Replicated
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of, with_level
 from holdfast.storage.keyring import split_link
 
 IDLE_S = 1.0
@@ -257,7 +258,8 @@ class Receiver:
                 if moved.whole and moved.requests_since_ms is None:  # those of before came with the copy, without ids
                     moved = replace(moved, requests_since_ms=self._raft.cluster_time_ms)
                 settled = moved.requests_since_ms != bookmark.requests_since_ms
-                news = bool(pulled.changes) or now_s - written_s > KEPT_S or settled
+                raised = pulled.at.feature_level > self._raft.state.feature_level
+                news = bool(pulled.changes) or now_s - written_s > KEPT_S or settled or raised
                 next_asked_s = now_s
                 if pulled.leads and len(primary.nodes) > 1:
                     primary.turn()  # the leader has enough to do; whoever comes next stays if it does not lead
@@ -330,6 +332,7 @@ class Receiver:
     async def commit(self, changes: Iterable[Change], place: wire.Place, bookmark: Bookmark) -> None:
         """Have this cluster do what the primary did, if nobody else went on meanwhile. Raises Overtaken, and what
         `propose` raises."""
+        await self._follow_feature_level(FeatureLevel(place.feature_level), may_lower=bookmark.copying)
         keyring = self._raft.state.get(KEYRING_KEY)
         link = b"" if keyring is None else split_link(keyring.value)[0]
         changes = tuple(_linked(change, link) for change in changes) if link else tuple(changes)
@@ -344,10 +347,21 @@ class Receiver:
             )
         )
 
+    async def _follow_feature_level(self, level: FeatureLevel, *, may_lower: bool) -> None:
+        """Take the primary's level before any of its records. The level falls only in a copy, which replaces the data:
+        in the feed, a lower level comes from a node of the primary that is behind."""
+        seal = self._raft.state.get(SEAL_KEY)
+        if seal is None or level == level_of(seal.value) or (level < level_of(seal.value) and not may_lower):
+            return
+        put, unchanged = Put(SEAL_KEY, with_level(seal.value, level)), Precondition(SEAL_KEY, seal.revision)
+        await self._propose(Batch(puts=(put,), preconditions=(unchanged,)))
+        _log.info("feature_level_followed", feature_level=int(level))
+
     async def _propose(self, batch: Batch) -> int:
         """Have a batch applied if the standing and the bookmark are those that this node has seen."""
         seen = Precondition(STANDING_KEY, self._standings.revision), Precondition(BOOKMARK_KEY, self._seen)
-        outcome = await self._raft.propose(replace(batch, preconditions=seen), timeout_s=COMMIT_S)
+        batch = replace(batch, preconditions=(*seen, *batch.preconditions))
+        outcome = await self._raft.propose(batch, timeout_s=COMMIT_S)
         if not isinstance(outcome, Applied):
             raise Overtaken
         return outcome.revision

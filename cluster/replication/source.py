@@ -24,6 +24,7 @@ from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import split_link
 
 PAGE_BYTES = 1024 * 1024
@@ -240,6 +241,7 @@ class Source:
     def check(self, asked: wire.Pull | wire.Compare | wire.Read | wire.Propose, caller: str, index: int = 0) -> Extent:
         """What the secondary gets that asks. caller: the node that does. Raises what it is refused with."""
         standing, secondary = self._known(asked.secondary, caller)
+        check_secondary_level(asked.supported_level, self._raft.state.feature_level)
         if standing.epoch.id != asked.epoch:
             raise FailedPrecondition("another cluster was promoted since: this secondary belongs to another epoch")
         if self._raft.state.applied.index < index:
@@ -259,7 +261,9 @@ class Source:
 
     def _place(self, index: int, digest: bytes) -> wire.Place:
         state = self._raft.state
-        return wire.Place(index, digest, index + state.ahead, state.restored_at, self._raft.lineage)
+        return wire.Place(
+            index, digest, index + state.ahead, state.restored_at, self._raft.lineage, state.feature_level
+        )
 
     @property
     def _leads(self) -> bool:
@@ -269,6 +273,15 @@ class Source:
         encoded = wire.encode(answer)
         self.sent_bytes += len(encoded)
         return encoded
+
+
+def check_secondary_level(supported_level: int, level: FeatureLevel) -> None:
+    """Raise FailedPrecondition if a secondary does not support the primary's feature level."""
+    if supported_level < level:
+        raise FailedPrecondition(
+            f"the primary is at feature level {level:d}, and the secondary supports only level {supported_level}:"
+            " upgrade all nodes of the secondary"
+        )
 
 
 def _no_primary() -> FailedPrecondition:

@@ -12,6 +12,7 @@ from holdfast.cluster.replication.ranges import Range, Stored
 from holdfast.cluster.replication.records import Canary, Epoch, Mode, Secondary, Site, Standing
 from holdfast.storage.batch import Batch, Change
 from holdfast.storage.decoding import decode_message
+from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 
 PULL, COMPARE, READ, REPORT, SUPERSEDE, PROPOSE = (
     "replication.pull",
@@ -26,16 +27,24 @@ PULL, COMPARE, READ, REPORT, SUPERSEDE, PROPOSE = (
 class Place(msgspec.Struct, frozen=True, array_like=True):
     """A place in the primary's log, and how far its revisions had come.
 
-    restored_at: see ConsensusStatus. lineage: which recoveries from a lost quorum the primary descends from."""
+    restored_at: see ConsensusStatus. lineage: which recoveries from a lost quorum the primary descends from.
+    feature_level: the primary's, which its secondaries follow."""
 
     index: Count
     digest: bytes
     revision: Count
     restored_at: Count = 0
     lineage: bytes = b""
+    feature_level: int = FeatureLevel.V0_2.value
 
 
-class Pull(msgspec.Struct, frozen=True):
+class SecondaryRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """supported_level: the highest feature level of the node that sends the request. Release 0.2.0 omits it."""
+
+    supported_level: int = FeatureLevel.V0_2.value
+
+
+class Pull(SecondaryRequest, frozen=True):
     """What follows this place? wait_ms: how long to wait for it."""
 
     secondary: str
@@ -63,7 +72,7 @@ class Pulled(msgspec.Struct, frozen=True):
     sent_ms: int = 0
 
 
-class Compare(msgspec.Struct, frozen=True):
+class Compare(SecondaryRequest, frozen=True):
     """The digests of the ranges after a key, of a state that has at least applied `index`."""
 
     secondary: str
@@ -84,7 +93,7 @@ class Compared(msgspec.Struct, frozen=True):
     extent: bytes = b""
 
 
-class Read(msgspec.Struct, frozen=True):
+class Read(SecondaryRequest, frozen=True):
     """The records after a key and up to another; empty: to the last. index: see Compare."""
 
     secondary: str
@@ -102,7 +111,7 @@ class Records(msgspec.Struct, frozen=True):
     complete: bool
 
 
-class Propose(msgspec.Struct, frozen=True):
+class Propose(SecondaryRequest, frozen=True):
     """A write of a performance secondary. Its batch is of data that clusters share."""
 
     secondary: str
@@ -124,7 +133,8 @@ class Proposed(msgspec.Struct, frozen=True):
 class Report(msgspec.Struct, frozen=True):
     """How a secondary is, once a second to every node of its primary. echo: the stamp of the last answer that it got
     from this node; the primary's contact is as old as that. heirs: see Secondary.
-    canary: the latest of the primary's that it has."""
+    canary: the latest of the primary's that it has. supported_level: the highest feature level that all its nodes and
+    its own secondaries support; 0 if that is unknown. Release 0.2.0 omits it."""
 
     secondary: str
     epochs: tuple[Epoch, ...]
@@ -136,6 +146,7 @@ class Report(msgspec.Struct, frozen=True):
     echo: float = 0.0
     heirs: tuple[Site, ...] = ()
     canary: Canary | None = None
+    supported_level: int = FeatureLevel.V0_2.value
 
 
 class Reported(msgspec.Struct, frozen=True):
@@ -171,6 +182,8 @@ _encoder = msgspec.msgpack.Encoder()
 
 def encode(message: msgspec.Struct) -> bytes:
     """A question or an answer as it travels."""
+    if isinstance(message, SecondaryRequest):
+        message = msgspec.structs.replace(message, supported_level=NEWEST_LEVEL.value)
     return _encoder.encode(message)
 
 

@@ -20,6 +20,7 @@ from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 from holdfast.storage.batch import Precondition
+from holdfast.storage.feature_level import level_of
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import CLEAR_NAMES_END
 
@@ -83,8 +84,10 @@ class Restorer:
             return Restored(index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared))
 
     async def _must_replace_keys(self, head: Head, *, force: bool) -> bool:
-        """Whether the file's keys are others than the cluster's. Raises FailedPrecondition then, unless forced."""
+        """Whether the file's keys are others than the cluster's. Raises FailedPrecondition then, unless forced; and
+        always for a file of a higher feature level, which some members may not support."""
         await self._consensus.read_barrier(timeout_s=BARRIER_TIMEOUT_S)
+        self._raft.state.feature_level.require(level_of(head.seal), "this snapshot")
         problem = await self._key_problem(head)
         if problem and not force:
             raise FailedPrecondition(

@@ -18,6 +18,7 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgu
 from holdfast.server.config import parse_address
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.redacted import Redacted
 
 PATH = "sys/replication/dr/primary/activate"
@@ -27,12 +28,14 @@ ANSWER_BYTES_MAX = 1024 * 1024
 
 
 class ActivationRequest(Redacted, frozen=True):
-    """What the new secondary says. site: its own. mode: what it is to be for, as the token says."""
+    """What the new secondary says. site: its own. mode: what it is to be for, as the token says.
+    supported_level: its highest feature level. Release 0.2.0 omits it."""
 
     secret: bytes
     key: KeyRequest
     site: Site
     mode: Mode = Mode.DR
+    supported_level: int = FeatureLevel.V0_2.value
 
 
 class ActivationResponse(msgspec.Struct, frozen=True):

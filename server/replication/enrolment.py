@@ -15,6 +15,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.records import Mode, Secondary, Standing
 from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.replication.source import check_secondary_level
 from holdfast.cluster.replication.takeover import taken_over
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import PendingKey, wrap
@@ -47,7 +48,7 @@ class Enrolment:
         consensus: Consensus,
         seal: SealManager,
         api_authority: str,
-        check_members: Callable[[], Awaitable[None]],
+        check_members: Callable[[], Awaitable[int]],
         runtime: Runtime,
     ) -> None:
         self._replication = replication
@@ -76,6 +77,7 @@ class Enrolment:
         Returns the answer, too."""
         asked = activation.unpack(request)
         certificates(asked.site.authority.encode())  # one that is none would keep the others' from being trusted
+        check_secondary_level(asked.supported_level, self._raft.state.feature_level)
         keyring = self._seal.barrier.keyring
         admit = self._replication.transitions.admit
         secondary = await admit(asked.secret, asked.key.public_key, asked.site, asked.mode)
@@ -110,7 +112,7 @@ class Enrolment:
         """Use the token, take over the keys, and follow. address: of the primary's API, in place of the token's."""
         if address.strip():
             token = msgspec.structs.replace(token, addresses=(_api_address(address),))
-        await self._check_members()
+        supported_level = await self._check_members()
         site = self._replication.site()
         private_key = await Transaction(self._consensus, self._seal.barrier).get(KEY_PATH) or b""
         pending = PendingKey(
@@ -119,7 +121,7 @@ class Enrolment:
             random_bytes=self._runtime.random_bytes,
             private_key=private_key,
         )
-        asked = ActivationRequest(token.secret, pending.request, site, mode)
+        asked = ActivationRequest(token.secret, pending.request, site, mode, supported_level)
 
         def say(problem: str) -> None:
             _log.warning("primary_not_reached", message=problem)

@@ -22,25 +22,22 @@ from holdfast.core.router import SystemMount
 from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.config import NodeConfig
-from holdfast.server.forwarding import call_member
+from holdfast.server.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.metrics import ReplicationCollector
 from holdfast.server.sys.replication import ReplicationPaths
 from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.feature_level import NEWEST_LEVEL
 from holdfast.storage.transaction import Transaction
 
 Step = Callable[[], Awaitable[float]]
 
 COMMIT_S = 10.0
 
-KNOWS, MEMBER_S = "replication.knows", 5.0
-"""The call by which a member shows that its version knows of replication, and how long it has for that."""
-
-
-async def _yes(_caller: str, _payload: bytes) -> bytes:
-    return b""
+MEMBER_S = 5.0
+"""How long a member has to report its version."""
 
 
 class Replicating(Replication):
@@ -65,23 +62,24 @@ class Replicating(Replication):
         )
         self._config = config
         self._members = network
-        network.serve(KNOWS, _yes)
+        serve_supported_level(network)
         self._proposing = proposing
         metrics.add_collector(ReplicationCollector(self, raft, runtime))
 
-    async def check_members(self) -> None:
-        """Raise FailedPrecondition when a member does not know of replication: it would leave out of the state what
-        comes from another cluster, and stop."""
-        status = self._raft.status()
+    async def check_members(self) -> int:
+        """Return the highest feature level that all members support. Raise FailedPrecondition if a member does not
+        support replication: it would drop the records that come from another cluster, and stop."""
+        status, level = self._raft.status(), NEWEST_LEVEL.value
         for member in (peer.member.node_id for peer in status.peers if peer.member.node_id != status.node_id):
             try:
-                await call_member(self._members, member, KNOWS, b"", timeout_s=MEMBER_S)
+                level = min(level, await query_supported_level(self._members, member, timeout_s=MEMBER_S))
             except Unimplemented:
                 raise FailedPrecondition(f"{member} runs an older version: upgrade it first") from None
             except HoldfastError as error:
                 raise FailedPrecondition(
                     f"{member} cannot be asked for its version ({error.message}): start it, or remove it, and try again"
                 ) from None
+        return level
 
     def own_namespaces(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> Step:
         """The leader's work of making room for the tokens of a secondary in each namespace: the primary that makes a

@@ -94,7 +94,7 @@ class ReplicationPaths:
         seal: SealManager,
         api_authority: str,
         event: Callable[..., None],
-        check_members: Callable[[], Awaitable[None]],
+        check_members: Callable[[], Awaitable[int]],
         runtime: Runtime,
     ) -> None:
         self._replication = replication

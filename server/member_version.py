@@ -1,0 +1,25 @@
+"""The peer call by which a member reports the highest feature level that it supports."""
+
+from __future__ import annotations
+
+from holdfast.cluster.peer.calls import PeerCalls
+from holdfast.server.forwarding import call_member
+from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
+
+_CALL = "replication.knows"
+"""Named by release 0.2.0, which replies with no bytes. Release 0.1.0 does not implement it."""
+
+
+def serve_supported_level(calls: PeerCalls) -> None:
+    """Reply to other members with this build's highest level."""
+
+    async def reply(_caller: str, _payload: bytes) -> bytes:
+        return bytes((NEWEST_LEVEL,))
+
+    calls.serve(_CALL, reply)
+
+
+async def query_supported_level(calls: PeerCalls, node_id: str, *, timeout_s: float) -> int:
+    """A member's highest level. Raises Unimplemented for release 0.1.0, and other errors if it is unreachable."""
+    reply = await call_member(calls, node_id, _CALL, b"", timeout_s=timeout_s)
+    return reply[0] if reply else FeatureLevel.V0_2.value
