@@ -22,6 +22,7 @@ from holdfast.core.committer import Committer
 from holdfast.core.contexts import Contexts
 from holdfast.core.deadline import Deadline
 from holdfast.core.identity.mfa.logins import mfa_mounts
+from holdfast.core.inspector import Inspector
 from holdfast.core.introspection import Introspection
 from holdfast.core.leases.engine import lease_mounts
 from holdfast.core.logins.engine import lockout_mounts
@@ -142,6 +143,7 @@ class CoreParts(ABC):
         self._cache = RecordCache()
         consensus.subscribe(self._cache.applied)
         self._committer = Committer(consensus, gate=self._gate, cache=self._cache, runtime=runtime, limits=self._limits)
+        self.inspector = Inspector(self._admission, self._committer, self._accept)
         self._in_turn = ReadsInTurn(
             self._together, self._admission.kept, self._cache, rate_limiter, lambda: consensus.overdue(), self._gate
         )

@@ -12,9 +12,11 @@ import holdfast
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.gateways.asgi import App
 from holdfast.gateways.aws.gateway import AwsGateway
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S
+from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.grpc import services
 from holdfast.gateways.grpc.autopilot_service import AutopilotService
@@ -81,9 +83,10 @@ class Node(Parts):
             azure=AzureGateway(self._interceptor, self._handle, self._config.azure),
             aws=AwsGateway(self._interceptor, self._handle, self._core.signer, self._config.aws, now=self._runtime.now),
         )
+        app = self._shed_load(gateways)
         files = {"cert_file": Path(self._config.api.tls.cert_file), "key_file": Path(self._config.api.tls.key_file)}
         self._listeners = {
-            field: Listener(gateways, address=parse_address(bind), **files)
+            field: Listener(app, address=parse_address(bind), **files)
             for field, bind in binds(self._config).items()
             if field.startswith("api.")
         }
@@ -120,6 +123,18 @@ class Node(Parts):
         if self._metrics_server is not None:
             self._certificates.on_reload(self._metrics_server.reload_certificate)
 
+    def _shed_load(self, gateways: App) -> App:
+        inspector, clock = self._core.inspector, self._runtime.monotonic
+        return LoadShedder(
+            gateways,
+            Credentials(knows_token=inspector.knows_token, knows_access_key=inspector.knows_access_key, clock=clock),
+            overdue=self._raft.overdue,
+            has_room=lambda: self._interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
+            on_request=self._loop_lag.note_request,
+            on_shed=self._metrics.request_shed,
+            clock=clock,
+        )
+
     def _leader_elsewhere(self) -> str:
         """Where clients reach the node that leads; empty when none is known, or this one does."""
         status = self._consensus.status()
@@ -147,6 +162,7 @@ class Node(Parts):
             self._schedule.start()
         for loop in self._loops:
             loop.start()
+        self._loop_lag.start()
         self._consensus.on_role_change(lambda _: self._grpc_health.refresh())
         await self._grpc_health.start()
         for field, listener in self._listeners.items():
@@ -186,6 +202,7 @@ class Node(Parts):
 
     async def _stop_parts(self) -> None:
         """Those above first; who has not begun has nothing to end."""
+        self._loop_lag.stop()
         await self._watches.stop()
         for loop in self._loops:
             await loop.stop()

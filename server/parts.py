@@ -6,7 +6,7 @@ Constructing opens the stores and connects the parts; nothing runs until `Node.s
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -32,6 +32,7 @@ from holdfast.core.actions import not_joined
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.core import Core
 from holdfast.core.plugin_catalog import catalog_mounts
+from holdfast.core.request import Request, Response
 from holdfast.core.router import SystemMount
 from holdfast.core.suspension import SuspensionDetector
 from holdfast.core.watch import Watches
@@ -61,6 +62,7 @@ from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.seal import SealPaths
 from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
+from holdfast.server.telemetry.loop_lag import LoopLagMonitor
 from holdfast.server.telemetry.metrics import Metrics, NodeState
 from holdfast.server.upkeep import Upkeep
 from holdfast.server.version_history import VersionHistory
@@ -283,9 +285,19 @@ class Parts:
         )
         self._replication.govern(self._core, self._watches)
         self._handle = self._core.handle
-        serve_forwarded(self._network, self._handle, self._on_fatal)
+        self._loop_lag = LoopLagMonitor(
+            on_lag=self._metrics.loop_lag,
+            on_stall=self._metrics.loop_stalled,
+            route=self._core.inspector.route,
+            clock=runtime.monotonic,
+        )
+        serve_forwarded(self._network, self._handle_forwarded, self._on_fatal)
         self._raft.on_replaced(self._state_replaced)
         self._metrics.watch(self._state)
+
+    def _handle_forwarded(self, request: Request) -> Awaitable[Response]:
+        self._loop_lag.note_request()
+        return self._handle(request)
 
     def _operator_mounts(self) -> Sequence[SystemMount]:
         """What operators do to this node and to its cluster, as paths of `sys/`."""

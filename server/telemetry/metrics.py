@@ -107,6 +107,11 @@ class Metrics:
 
     def _count_requests(self) -> None:
         self.forward_done = self._counter("forwards", "Requests forwarded to the leader, by outcome.", "outcome")
+        self.request_shed = self._counter(
+            "requests_shed", "Requests without a valid token that were rejected because of overload, by lane.", "lane"
+        )
+        self.loop_lag = self._histogram("event_loop_lag", "How late the event loop ran a periodic timer.")
+        self.loop_stalled = self._counter("event_loop_stalls", "Times the event loop was more than 0.25 s late.")
         self.audit_failure = self._counter(
             "audit_failures",
             "Entries that an audit device did not take, by device and what went wrong.",

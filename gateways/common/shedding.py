@@ -1,0 +1,261 @@
+"""Load shedding in front of all protocols: consensus goes first, then authenticated requests, then the rest.
+
+Unauthenticated requests wait in a lane that admits a small amount of work in each iteration of the event loop, and are
+rejected when the lane is full or too slow. See "Overload" in gateways/DESIGN.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
+from holdfast.gateways.common.call import address_of
+from holdfast.gateways.common.limits import HEALTH_WATCHES_MAX, REQUESTS_IN_FLIGHT_MAX, TOKEN_BYTES_MAX
+from holdfast.proto.errors import Overloaded
+
+REQUEST_BYTES = 4096
+"""The fixed cost of a request, expressed as bytes of input."""
+
+ITERATION_BYTES = 16 * REQUEST_BYTES
+"""How much a lane admits in one iteration of the event loop. The last request may exceed it."""
+
+UNAUTHENTICATED_IN_FLIGHT_MAX = REQUESTS_IN_FLIGHT_MAX * 3 // 4
+"""With this many requests in flight, the remaining capacity is reserved for authenticated ones."""
+
+WAITING_MAX = 4096
+WAITING_BYTES_MAX = 64 * 1024 * 1024
+"""How many requests may wait in a lane, and how much input they may hold."""
+
+WAIT_CPU_S_MAX = 2.0
+"""How long a request may wait, in CPU time of the event loop: a host that is merely busy rejects nothing."""
+
+WAIT_S_MAX = 15.0
+"""How long it may wait by the clock, for example while the node is full of requests that wait for a leader."""
+
+POLL_S = 0.01
+REST_S_MAX = 0.05
+RETRY_AFTER_MS = 1000
+
+VERIFIED_S = 10.0
+VERIFIED_MAX = 65_536
+"""For how long, and for how many credentials, a successful verification is cached. It grants priority, never access."""
+
+HEALTH, UNSEAL, OTHER = "health", "unseal", "unauthenticated"
+
+_SYS = "/holdfast.v1.SysService/"
+LANES = {
+    **dict.fromkeys(("/v1/sys/health", "/v1/sys/seal-status", "/v1/sys/leader"), HEALTH),
+    **dict.fromkeys((f"{_SYS}Health", f"{_SYS}SealStatus", f"{_SYS}Leader"), HEALTH),
+    **dict.fromkeys((f"/grpc.health.v1.Health/{method}" for method in ("Check", "List", "Watch")), HEALTH),
+    "/holdfast.v1.ReplicaService/ReplicaState": HEALTH,
+    **dict.fromkeys(("/v1/sys/unseal", "/v1/sys/init", f"{_SYS}Unseal"), UNSEAL),
+}
+"""Paths with lanes of their own, which a flood on other paths does not fill."""
+
+_TOKEN_HEADERS = frozenset((b"x-holdfast-token", b"x-vault-token", b"x-amz-security-token"))
+_ACCESS_KEY = re.compile(rb"AWS4-HMAC-SHA256 +Credential=([^/]{1,600})/")
+
+
+class _Waiter(NamedTuple):
+    admitted: asyncio.Future[bool]
+    size: int
+    since_cpu_s: float
+    since_s: float
+
+
+class Lane:
+    """A FIFO queue that admits `ITERATION_BYTES` at a time, in at most half of the event loop's time.
+
+    has_room: whether the node may take another request of this lane. cpu_clock: CPU seconds of the event loop's thread.
+    """
+
+    def __init__(
+        self,
+        *,
+        waiting_max: int,
+        has_room: Callable[[], bool],
+        clock: Callable[[], float],
+        cpu_clock: Callable[[], float],
+    ) -> None:
+        self._waiting_max = waiting_max
+        self._has_room = has_room
+        self._clock = clock
+        self._cpu_clock = cpu_clock
+        self._waiting: deque[_Waiter] = deque()
+        self._waiting_bytes = 0
+        self._budget = ITERATION_BYTES
+        self._scheduled = False
+
+    async def admit(self, size: int) -> bool:
+        """Wait until `size` bytes of input may be processed. Return False if the request is to be rejected."""
+        loop = asyncio.get_running_loop()
+        if not self._scheduled:
+            self._scheduled = True
+            loop.call_soon(self._release)
+        if not self._waiting and self._budget > 0 and self._has_room():
+            self._budget -= REQUEST_BYTES + size
+            return True
+        if len(self._waiting) >= self._waiting_max or self._waiting_bytes + size > WAITING_BYTES_MAX:
+            return False
+        waiter = _Waiter(loop.create_future(), size, self._cpu_clock(), self._clock())
+        self._waiting.append(waiter)
+        self._waiting_bytes += size
+        return await waiter.admitted
+
+    def _release(self) -> None:
+        """Renew the budget, and spend it on the requests that have waited longest."""
+        self._budget = ITERATION_BYTES
+        has_room = self._has_room()
+        if self._waiting:
+            self._decide(has_room=has_room)
+        self._scheduled = bool(self._waiting) or self._budget < ITERATION_BYTES
+        if not has_room and self._scheduled:
+            asyncio.get_running_loop().call_later(POLL_S, self._release)
+        elif self._scheduled:
+            asyncio.get_running_loop().call_soon(self._rest, self._cpu_clock())
+
+    def _rest(self, released_cpu_s: float) -> None:
+        """Runs right after the admitted requests. While others wait, pause for as long as those took: an authenticated
+        request needs several iterations of the event loop, and would otherwise wait for this lane in each of them."""
+        used_s = self._cpu_clock() - released_cpu_s
+        if self._waiting and used_s:
+            asyncio.get_running_loop().call_later(min(used_s, REST_S_MAX), self._release)
+        else:
+            self._release()
+
+    def _decide(self, *, has_room: bool) -> None:
+        oldest_cpu_s, oldest_s = self._cpu_clock() - WAIT_CPU_S_MAX, self._clock() - WAIT_S_MAX
+        while self._waiting:
+            waiter = self._waiting[0]
+            expired = waiter.since_cpu_s < oldest_cpu_s or waiter.since_s < oldest_s
+            if not waiter.admitted.cancelled():
+                if not expired and (self._budget <= 0 or not has_room):
+                    return
+                waiter.admitted.set_result(not expired)
+                self._budget -= 0 if expired else REQUEST_BYTES + waiter.size
+            self._waiting.popleft()
+            self._waiting_bytes -= waiter.size
+
+
+class Credentials:
+    """Tells whether a request carries a credential that this node knows.
+
+    knows_token: takes a token and the client's address. knows_access_key: takes the id of an AWS access key.
+    """
+
+    def __init__(
+        self,
+        *,
+        knows_token: Callable[[str, str], Awaitable[bool]],
+        knows_access_key: Callable[[str], Awaitable[bool]],
+        clock: Callable[[], float],
+    ) -> None:
+        self._knows_token = knows_token
+        self._knows_access_key = knows_access_key
+        self._clock = clock
+        self._verified: set[int] = set()
+        """Hashes, so that no token stays in memory."""
+        self._expires_s = 0.0
+
+    async def verify(self, scope: Scope) -> bool:
+        """Return whether the request is authenticated."""
+        credential, is_access_key = _credential(scope)
+        if not 0 < len(credential) <= TOKEN_BYTES_MAX:
+            return False
+        now_s = self._clock()
+        if now_s > self._expires_s or len(self._verified) >= VERIFIED_MAX:
+            self._verified.clear()
+            self._expires_s = now_s + VERIFIED_S
+        if hash(credential) in self._verified:
+            return True
+        text = credential.decode("latin-1").strip()
+        if is_access_key:
+            known = await self._knows_access_key(text)
+        else:
+            known = await self._knows_token(text, address_of(scope.get("client")))
+        if known:
+            self._verified.add(hash(credential))
+        return known
+
+
+def _credential(scope: Scope) -> tuple[bytes, bool]:
+    """Return the request's token or access key id, and whether it is the latter."""
+    authorization = b""
+    for name, value in scope["headers"]:
+        if name in _TOKEN_HEADERS and value:
+            return value, False
+        if name == b"authorization":
+            authorization = value
+    if authorization[:7].lower() == b"bearer ":
+        return authorization[7:], False
+    signed = _ACCESS_KEY.match(authorization)
+    return (signed[1], True) if signed else (b"", False)
+
+
+class LoadShedder:
+    """An ASGI application around `app`. It rejects a request by raising Overloaded from `receive`, so each gateway
+    returns the error in its own protocol.
+
+    overdue: whether consensus is waiting for the event loop. has_room: whether the node may take another
+    unauthenticated request. on_request: called for every request. on_shed: called with the lane of a rejected request.
+    """
+
+    def __init__(
+        self,
+        app: App,
+        credentials: Credentials,
+        *,
+        overdue: Callable[[], bool],
+        has_room: Callable[[], bool],
+        on_request: Callable[[], None],
+        on_shed: Callable[[str], None],
+        clock: Callable[[], float],
+        cpu_clock: Callable[[], float] = time.thread_time,
+    ) -> None:
+        self._app = app
+        self._credentials = credentials
+        self._overdue = overdue
+        self._on_request = on_request
+        self._on_shed = on_shed
+        self._lanes = {
+            HEALTH: Lane(waiting_max=HEALTH_WATCHES_MAX, has_room=lambda: True, clock=clock, cpu_clock=cpu_clock),
+            UNSEAL: Lane(waiting_max=WAITING_MAX, has_room=lambda: True, clock=clock, cpu_clock=cpu_clock),
+            OTHER: Lane(waiting_max=WAITING_MAX, has_room=has_room, clock=clock, cpu_clock=cpu_clock),
+        }
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        self._on_request()
+        if self._overdue():
+            await self._yield_to_consensus()
+        lane = None if await self._credentials.verify(scope) else LANES.get(scope["path"], OTHER)
+        shed = False
+
+        async def paced() -> Event:
+            nonlocal shed
+            if not shed:
+                event = await receive()
+                if lane is not None and event["type"] == "http.request":
+                    size = len(event.get("body", b"")) + len(scope["raw_path"]) + len(scope["query_string"])
+                    shed = not await self._lanes[lane].admit(size)
+                    if shed:
+                        self._on_shed(lane)
+                if self._overdue():
+                    await self._yield_to_consensus()
+                if not shed:
+                    return event
+            raise Overloaded(
+                "this node is overloaded and rejects requests without a valid token first: retry, or use another node",
+                retry_after_ms=RETRY_AFTER_MS,
+            )
+
+        await self._app(scope, paced, send)
+
+    async def _yield_to_consensus(self) -> None:
+        for _ in iter(self._overdue, False):
+            await asyncio.sleep(0)
