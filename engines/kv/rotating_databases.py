@@ -39,12 +39,14 @@ class Databases(Protocol):
 
 class _Kind(NamedTuple):
     """port, url: where a secret and a rotator say nothing. own: has a user change its own password. other: has an
-    administrator do it for another user, which is made where it is missing, with what the first one may do."""
+    administrator do it for another user, which is made where it is missing, with what the first one may do.
+    verify: fails unless the session belongs to the account whose privileges `other` copies."""
 
     port: int
     url: str
     own: str
     other: tuple[str, ...]
+    verify: tuple[str, ...] = ()
 
 
 _KINDS: Mapping[str, _Kind] = {
@@ -82,6 +84,14 @@ END $holdfast$""",
 END""",
             "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{new}}'",
         ),
+        # One user name can belong to several accounts, one per client host, each with its own password.
+        (
+            """BEGIN NOT ATOMIC
+  IF BINARY CURRENT_USER() <> '{{first}}@%' THEN
+    SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'alternating users must be accounts of the host %';
+  END IF;
+END""",
+        ),
     ),
 }
 
@@ -107,7 +117,9 @@ async def set_password(
     name, password = _user(new), str(new.get("password", ""))
     if not password or not set(QUOTING).isdisjoint(password):  # whoever writes the secret may write the pending value
         raise FailedPrecondition("the pending value's password is none that was made here: cancel the rotation")
-    url = _url(rotator, kind, new)
+    url, server = _url(rotator, kind, new), _server(rotator, kind, current)
+    if _server(rotator, kind, new) != server:
+        raise FailedPrecondition("the pending value has another host or port than the current one: cancel the rotation")
     if admin is None:
         passwords = (str(current.get("password", "")), password)
         texts = _filled((kind.own,), {"name": name, "new": password})
@@ -115,9 +127,15 @@ async def set_password(
     else:
         if name != users_after(current, alternating=True)["username"] or _user(admin) in (name, _user(current)):
             raise FailedPrecondition("the pending value is for another user than the secret's two")
-        # Whoever wrote the secret has to know that user's password: the other one may do whatever it may.
+        if _server(rotator, kind, admin) != server:
+            raise FailedPrecondition(
+                "the secret's host or port differs from the administrator's: make them equal in both secrets,"
+                " or use a rotator whose administrator is on this server"
+            )
+        # The second user gets the first user's privileges, so the secret must hold the first user's password.
         known = _user(current), (str(current.get("password", "")),)
-        await databases.run_as(plugin_name, _url(rotator, kind, current), known, (), until)
+        verify = _filled(kind.verify, {"first": _user(current)})
+        await databases.run_as(plugin_name, _url(rotator, kind, current), known, verify, until)
         texts = _filled(kind.other, {"name": name, "first": _user(current), "new": password})
         login = _user(admin), (str(admin.get("password", "")),)
         await databases.run_as(plugin_name, _url(rotator, kind, admin), login, texts, until)
@@ -139,6 +157,11 @@ def _filled(texts: Sequence[str], values: Mapping[str, str]) -> list[str]:
             text = text.replace(f"{{{{{name}}}}}", value)
         found.append(text)
     return found
+
+
+def _server(rotator: Rotator, kind: _Kind, value: Mapping[str, Any]) -> str:
+    """Identify the server that a secret leads to: its URL without the database name."""
+    return _url(rotator, kind, {**value, "dbname": ""}).lower()
 
 
 def _url(rotator: Rotator, kind: _Kind, value: Mapping[str, Any]) -> str:

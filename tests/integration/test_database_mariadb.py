@@ -174,3 +174,19 @@ async def test_the_second_of_a_secrets_users_may_what_the_first_may(server: Mari
         for value in (before, after):
             given = {"user": value["username"], "password": value["password"]}
             assert server.sql("SELECT name FROM shop.things", **given) == (("one",),)
+
+
+async def test_the_password_of_another_account_of_the_same_name_does_not_rotate_a_user(server: MariaDb) -> None:
+    rig = RotationRig(Connections())
+    await rig.start(type="mariadb", hosts=["127.0.0.1"], admin="admin")
+    server.sql("CREATE USER 'twice'@'%' IDENTIFIED BY 'strong'")
+    server.sql("GRANT SELECT ON shop.* TO 'twice'@'%'")
+    server.sql("CREATE USER 'twice'@'127.0.0.1' IDENTIFIED BY 'weak'")
+    assert server.sql("SELECT 1", user="twice", password="weak")
+    location = {"host": "127.0.0.1", "port": server.port}
+    await rig.ask("update", "data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **location}})
+    await rig.ask("update", "data/app", {"data": {"username": "twice", "password": "weak", **location}})
+    await rig.ask("update", "rotation/app")
+    await rig.passes(LATE_S + 10)
+    assert (await rig.ask("read", "rotation/app"))["problem"]
+    assert not server.sql("SELECT 1 FROM mysql.user WHERE user = 'twice_clone'")

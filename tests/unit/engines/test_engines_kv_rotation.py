@@ -191,6 +191,39 @@ async def test_who_does_not_know_a_users_password_gets_no_second_one_like_it() -
     assert databases.users == {"other": "theirs", "root": "master"}
 
 
+@pytest.mark.parametrize(
+    ("location", "rotates"),
+    [
+        ({"host": "db-test"}, False),
+        ({"host": "db-prod", "port": 5433}, False),
+        ({"host": "db-prod", "port": "5432", "dbname": "billing"}, True),
+    ],
+)
+async def test_a_password_is_verified_on_the_administrators_server(location: dict[str, Any], rotates: bool) -> None:
+    databases = FakeDatabases(app="old", root="master")
+    rig = RotationRig(databases)
+    await rig.start(type="postgresql", hosts=["db-*"], admin="admin")
+    await rig.ask("update", "data/admin", {"data": {"username": "root", "password": "master", "host": "db-prod"}})
+    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", **location}})
+    await rig.ask("update", "rotation/app")
+    await rig.passes(70)
+    assert ("app_clone" in databases.users) is rotates
+    assert ("differs from the administrator's" in (await rig.ask("read", "rotation/app"))["problem"]) is not rotates
+
+
+async def test_a_pending_value_cannot_send_the_current_password_to_another_server() -> None:
+    databases = FakeDatabases(app="old")
+    rig = RotationRig(databases)
+    await rig.start(type="postgresql", hosts=["db-*"])
+    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", "host": "db-prod"}})
+    begun = await rig.ask("update", "rotation/app")
+    pending = {"username": "app", "password": "chosen", "host": "db-test"}
+    await rig.ask("update", "data/app", {"data": pending, "version_id": begun["version_id"], "stages": ["AWSPENDING"]})
+    await rig.passes(70)
+    assert "another host or port" in (await rig.ask("read", "rotation/app"))["problem"]
+    assert not databases.urls
+
+
 async def test_a_cancelled_rotation_begins_again_once_nothing_is_pending() -> None:
     databases = FakeDatabases()
     rig = RotationRig(databases)
