@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import msgspec
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.oid import ExtensionOID
 
 from holdfast.core.plugin import Caller, HandlerContext, Operation, StorageView
 from holdfast.engines.pki import certificates, forms, issuing, keys, names, records, signing
 from holdfast.engines.pki.certificates import Authority, Names, Plan, Subject
-from holdfast.engines.pki.managed.model import SELF, Managed, NamedIssuer, Policy, Version, months_after
+from holdfast.engines.pki.managed.model import SELF, UNKNOWN, Managed, NamedIssuer, Policy, Version, months_after
 from holdfast.engines.pki.role import VERBATIM, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
@@ -25,31 +27,50 @@ _PARTS: Mapping[str, str] = {
 _COMMA = re.compile(r"(?<!\\)[,;]")
 _TEXT = re.compile(r"\\(.)")
 
+_MONTH_VARIATION = timedelta(days=4)
+"""The largest difference between two periods of the same number of calendar months."""
+
+_INFORMATIONAL = (
+    ExtensionOID.SUBJECT_KEY_IDENTIFIER,
+    ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
+    ExtensionOID.AUTHORITY_INFORMATION_ACCESS,
+    ExtensionOID.CRL_DISTRIBUTION_POINTS,
+    ExtensionOID.FRESHEST_CRL,
+)
+"""Extensions that grant nothing, and that no role controls."""
+
 
 async def new_key(ctx: HandlerContext, policy: Policy) -> bytes:
     """A new key as the policy wants it."""
     return await ctx.compute(keys.new_key, policy.key_type, keys.bits_of(policy.key_type, policy.key_bits))
 
 
-async def certified(ctx: HandlerContext, view: StorageView, managed: Managed, private: bytes, tags: dict[str, str],
-                    *, asked: bool = True) -> Version:  # fmt: skip
-    """The certificate of a key. asked: whether somebody asks for it now, who must be allowed to have the role sign;
-    else it was allowed when the policy was written. Raises InvalidArgument for what the role does not allow."""
+async def certified(
+    ctx: HandlerContext, view: StorageView, managed: Managed, private: bytes, tags: dict[str, str]
+) -> Version:
+    """The certificate of a key. Raises InvalidArgument for what the role does not allow."""
     policy = managed.policy
     if policy.issuer == SELF:
         certificate = await ctx.compute(signed_by_itself, policy, int(ctx.now.timestamp()), records.new_serial(ctx),
                                         private)  # fmt: skip
         return version_of(ctx, certificate, (), tags)
-    return await by_role(ctx, view, managed, keys.public_of(private), tags, asked=asked)
+    return await by_role(ctx, view, managed, keys.public_of(private), tags)
 
 
-async def by_role(ctx: HandlerContext, view: StorageView, managed: Managed, public: bytes, tags: dict[str, str],
-                  *, asked: bool) -> Version:  # fmt: skip
-    """The same for a public key that a role signs."""
+async def by_role(
+    ctx: HandlerContext, view: StorageView, managed: Managed, public: bytes, tags: dict[str, str]
+) -> Version:
+    """Sign a public key with the role that `authorize` recorded. Raises FailedPrecondition for any other role.
+
+    A record from 0.2.0 does not say which role was authorized, and its issuer may have been remapped or deleted since.
+    It is renewed only if the new certificate grants exactly what the current one does."""
     policy = managed.policy
     name, role = await role_of(view, policy.issuer)
-    if asked:
-        await check_allowed(ctx, name)
+    if managed.role and name != managed.role:
+        raise FailedPrecondition(
+            "the issuer of this certificate now maps to another role than the one that was authorized: write the"
+            " certificate's policy again with a token that may issue with the new role"
+        )
     issuing.check_key(role, *keys.kind_of(keys.load_public(public)))
     subject, wanted = subject_of(policy.subject), names_of(policy)
     cn = names.common_name(role, subject.common_name, ctx.caller)
@@ -60,10 +81,47 @@ async def by_role(ctx: HandlerContext, view: StorageView, managed: Managed, publ
     signs = msgspec.structs.replace(
         ctx, fields={}, data={"ttl": seconds}, mount_max_ttl_s=managed.longest_s or ctx.mount_max_ttl_s
     )
-    answer = (await signing.signed(signs, view, msgspec.structs.replace(role, generate_lease=False), plan)).data or {}
-    made = forms.read_certificates("\n".join((answer["certificate"], *answer["ca_chain"])), "certificate")
-    first, *above = (one.public_bytes(Encoding.DER) for one in made)
+    if not managed.role:  # a trial that is neither stored nor returned
+        trial = await _sign(signs, view, msgspec.structs.replace(role, no_store=True), plan)
+        if not _is_equivalent(x509.load_der_x509_certificate(managed.versions[managed.latest].certificate), *trial[:2]):
+            raise FailedPrecondition(
+                "no authorized role is recorded for this certificate, and its renewal would differ from the current"
+                " version: write the certificate's policy again with a token that may issue with the role"
+            )
+    first, *above = (one.public_bytes(Encoding.DER) for one in await _sign(signs, view, role, plan))
     return version_of(ctx, first, tuple(above), tags)
+
+
+async def _sign(ctx: HandlerContext, view: StorageView, role: Role, plan: Plan) -> list[x509.Certificate]:
+    """Return the new certificate, followed by its CA chain."""
+    data = (await signing.signed(ctx, view, msgspec.structs.replace(role, generate_lease=False), plan)).data or {}
+    return forms.read_certificates("\n".join((data["certificate"], *data["ca_chain"])), "certificate")
+
+
+def _is_equivalent(current: x509.Certificate, renewed: x509.Certificate, ca: x509.Certificate) -> bool:
+    """Whether two certificates have the same CA, names and usages, and the renewed one has no longer a lifetime."""
+    try:
+        current.verify_directly_issued_by(ca)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    before, after = (one.not_valid_after_utc - one.not_valid_before_utc for one in (current, renewed))
+    return after <= before + _MONTH_VARIATION and _grants(current) == _grants(renewed)
+
+
+def _grants(certificate: x509.Certificate) -> tuple[object, ...]:
+    """What a certificate lets its holder do."""
+    extensions = {one.oid: one.value for one in certificate.extensions if one.oid not in _INFORMATIONAL}
+    return set(certificate.subject), extensions
+
+
+async def authorize(ctx: HandlerContext, view: StorageView, policy: Policy) -> str:
+    """Return the role that signs under a policy, or "" if none does. Raises PermissionDenied unless the caller may
+    issue with it."""
+    if policy.issuer in (SELF, UNKNOWN):
+        return ""
+    name, _ = await role_of(view, policy.issuer)
+    await check_allowed(ctx, name)
+    return name
 
 
 async def check_allowed(ctx: HandlerContext, role: str) -> None:

@@ -114,6 +114,7 @@ def shown(name: str, managed: Managed, number: int, rules: Rules) -> dict[str, A
         "tags": version.tags,
         "policy": shown_policy(managed.policy),
         "renewal_time": _time(managed.due if managed.deleted is None else None),
+        "renewal_role": managed.role,
         "renewal_error": managed.failed,
         **rules.shown(),
     }

@@ -16,27 +16,25 @@ from holdfast.core.plugin.names import names_in
 from holdfast.core.plugin.recovery_rules import rules
 from holdfast.engines.pki import forms, keys
 from holdfast.engines.pki.managed import hsm_keys, store
-from holdfast.engines.pki.managed.certifying import certified, check_allowed, new_key, requested, role_of, version_of
+from holdfast.engines.pki.managed.certifying import authorize, certified, new_key, requested, version_of
 from holdfast.engines.pki.managed.fields import BITS_MAX, policy_of, shown, shown_policy
 from holdfast.engines.pki.managed.model import (
     CANCELLED,
     COMPLETED,
     IN_PROGRESS,
     PEM,
-    SELF,
     UNKNOWN,
     Managed,
     Pending,
-    Policy,
 )
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 
 async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Make a version; or, for somebody else to sign, a request."""
     name, before = ctx.fields["name"], await store.load_to_make(ctx, view)
     policy = policy_of(ctx.data, before.policy if before else None)
-    managed = store.with_policy(ctx, before, policy)
+    managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
     if before is not None and before.pending is not None and before.pending.status == IN_PROGRESS:
         raise FailedPrecondition("a version is being made already: merge its certificate, or cancel it first")
     if policy.hsm:
@@ -72,8 +70,9 @@ async def bring(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     given = {**ctx.data, "key_type": ctx.data["key_type"] or kind, "key_bits": min(bits, BITS_MAX)}
     given["subject"] = ctx.data["subject"] or leaf.subject.rfc4514_string() or "CN="
     given["issuer"] = ctx.data["issuer"] or UNKNOWN
-    managed = store.with_policy(ctx, before, policy_of(given, before.policy if before else None))
-    await _check_renewals(ctx, view, before, managed.policy)
+    policy = policy_of(given, before.policy if before else None)
+    # Even under an unchanged policy: a renewal may have the role sign the imported key.
+    managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
     version = version_of(ctx, *_encoded(certificates), ctx.data["tags"] or {})
     version = msgspec.structs.replace(version, enabled=ctx.data["enabled"] is not False)
     if managed.policy.hsm:
@@ -177,8 +176,14 @@ async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
 async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
     """Change that, for versions that are made from now on."""
     before = await store.load(ctx, view)
-    managed = store.with_policy(ctx, before, policy_of(ctx.data, before.policy))
-    await _check_renewals(ctx, view, before, managed.policy)
+    policy = policy_of(ctx.data, before.policy)
+    try:
+        role = await authorize(ctx, view, policy)
+    except (PermissionDenied, FailedPrecondition, InvalidArgument):
+        if policy != before.policy:
+            raise
+        return Response(data=shown_policy(policy))  # writing the same policy needs no authorization, and grants none
+    managed = store.with_policy(ctx, before, policy, role)
     store.save(view, ctx.fields["name"], before, managed)
     return Response(data=shown_policy(managed.policy))
 
@@ -218,12 +223,6 @@ async def forget(ctx: HandlerContext, view: StorageView) -> Response:
 def number_of(managed: Managed, text: str) -> int:
     """The version that a request names: by its id, its number, or "latest". Raises NotFound."""
     return version_ids.number_of(managed.id, managed.versions, managed.latest, text)
-
-
-async def _check_renewals(ctx: HandlerContext, view: StorageView, before: Managed | None, policy: Policy) -> None:
-    """Raise PermissionDenied where a policy has a role sign what the caller may not: renewals ask nobody."""
-    if policy.issuer not in (SELF, UNKNOWN) and (before is None or policy != before.policy):
-        await check_allowed(ctx, (await role_of(view, policy.issuer))[0])
 
 
 async def _one(view: StorageView, name: str, managed: Managed, number: int) -> Response:

@@ -19,9 +19,7 @@ from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.certifying import (
     by_role,
-    check_allowed,
     requested,
-    role_of,
     signed_by_itself,
     version_of,
 )
@@ -51,8 +49,6 @@ async def create(
 ) -> Response:
     """Make a version; or, for somebody else to sign, a request. managed: with the policy that is to hold."""
     policy, reused = managed.policy, _reused(managed)
-    if policy.issuer not in (SELF, UNKNOWN):
-        await check_allowed(ctx, (await role_of(view, policy.issuer))[0])
 
     async def work(which: bytes) -> Made:
         return await make(hsm, ctx, managed, reused or which, new=not reused)
@@ -116,7 +112,7 @@ def _kept(
         if there and (there.deleted or (there.pending and there.pending.status == IN_PROGRESS)):
             raise Conflict("the certificate was deleted meanwhile, or another version begun: try again")
         view.delete(f"{LEFTOVER}/{leftover}")
-        after = managed if there is None else store.with_policy(ctx, there, managed.policy)
+        after = managed if there is None else store.with_policy(ctx, there, managed.policy, managed.role)
         after, answer = await finish(view, after, which, done[0])
         store.save(view, name, there, after)
         told.update(answer)
@@ -171,7 +167,7 @@ async def certified(
     if made.certificate:
         version = version_of(ctx, made.certificate, (), tags)
     else:
-        version = await by_role(ctx, view, managed, made.public, tags, asked=False)
+        version = await by_role(ctx, view, managed, made.public, tags)
     return msgspec.structs.replace(version, exportable=False, hsm=which)
 
 

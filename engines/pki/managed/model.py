@@ -89,10 +89,14 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 class Managed(Record, frozen=True, kw_only=True, omit_defaults=True):
     """id: names the records of its keys. longest_s: what the mount allowed when its policy was written. failed: why the
-    latest renewal was none, and again_at when it is tried again. protected: deleted under purge protection."""
+    latest renewal was none, and again_at when it is tried again. protected: deleted under purge protection.
+
+    role: the role that the policy's author was authorized for; no other role signs. Empty if no role signs, and in
+    records written by 0.2.0, which ignores and drops this field (see `certifying.by_role`)."""
 
     id: str
     policy: Policy
+    role: str = ""
     latest: int = 0
     versions: dict[int, Version] = {}  # noqa: RUF012  (msgspec copies it)
     pending: Pending | None = None

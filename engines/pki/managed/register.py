@@ -75,7 +75,7 @@ async def write_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def delete_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove one. Certificates whose policy names it are renewed by the role of that name, if there is one."""
+    """Remove one. Certificates whose policy names it are renewed only if their authorized role has the same name."""
     before = await _load(ctx, view)
     view.delete(f"{_ISSUERS}/{ctx.fields['name']}")
     return Response(data=_shown(ctx.fields["name"], before))

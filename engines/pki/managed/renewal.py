@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import msgspec
+import structlog
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
 from holdfast.core.plugin.hsm import Hsm
@@ -11,6 +12,8 @@ from holdfast.engines.pki.managed import hsm_keys, store
 from holdfast.engines.pki.managed.certifying import certified, new_key
 from holdfast.engines.pki.managed.model import AGAIN, Managed
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable, Unimplemented
+
+log = structlog.stdlib.get_logger(__name__)
 
 
 async def piece(hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, view: StorageView) -> bool:
@@ -54,11 +57,12 @@ async def _renew(
         else:
             reused = await store.key_of(view, before, before.latest) if policy.reuse_key else None
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
-            version = await certified(ctx, view, before, private, current.tags, asked=False)
+            version = await certified(ctx, view, before, private, current.tags)
         if version.ends <= current.ends:
             raise FailedPrecondition("its issuer signs for no longer than it is valid already: renew the issuer")
         managed = before.with_version(msgspec.structs.replace(version, exportable=exportable))
     except (InvalidArgument, FailedPrecondition, Unavailable, Unimplemented) as error:
+        log.warning("certificate_renewal_failed", problem=error.reason)
         failed = msgspec.structs.replace(before, failed=error.message, again_at=context.now + AGAIN)
         store.save(view, name, before, failed)
         return

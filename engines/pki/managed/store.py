@@ -62,12 +62,12 @@ async def key_of(view: StorageView, managed: Managed, number: int) -> bytes:
     return found.private
 
 
-def with_policy(ctx: HandlerContext, before: Managed | None, policy: Policy) -> Managed:
-    """A certificate that has this policy from now on, or a new one."""
+def with_policy(ctx: HandlerContext, before: Managed | None, policy: Policy, role: str = "") -> Managed:
+    """A certificate that has this policy from now on, or a new one. role: see `Managed`."""
     longest_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
     if before is None:
-        return Managed(id=ctx.random_bytes(16).hex(), policy=policy, longest_s=longest_s)
-    return msgspec.structs.replace(before.with_policy(policy), longest_s=longest_s)
+        return Managed(id=ctx.random_bytes(16).hex(), policy=policy, role=role, longest_s=longest_s)
+    return msgspec.structs.replace(before.with_policy(policy), role=role, longest_s=longest_s)
 
 
 def shown_pending(name: str, pending: Pending) -> dict[str, str]:

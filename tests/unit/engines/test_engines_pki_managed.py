@@ -1,10 +1,14 @@
 """Certificates that the PKI engine keeps: renewed before their end, and gone when they can be recovered no more."""
 
+from typing import Any
+
+import msgspec
 import pytest
 from cryptography import x509
 from support.core_node import CoreNode
-from support.pki_node import pki, work
+from support.pki_node import WEB, pki, work
 
+from holdfast.engines.pki.managed import store
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 DAY_S = 86_400
@@ -117,6 +121,7 @@ async def test_who_may_not_issue_by_a_role_has_no_renewal_do_it() -> None:
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "issuer": "r"})
     await node.ask("update", "pki/managed/certificates/own", POLICY)
     bundle = (await node.ask("read", "pki/managed/private/own/latest"))["value"]
+    await node.ask("update", "pki/managed/import/same", {"bundle": bundle, "issuer": "r", "reuse_key": True})
     rules = 'path "pki/managed/*" { capabilities = ["create", "read", "update"] }'
     await node.ask("update", "sys/policies/acl/keeper", {"policy": rules})
     made = await node.core.handle(node.request("update", "auth/token/create", {"policies": ["keeper"]}))
@@ -126,8 +131,85 @@ async def test_who_may_not_issue_by_a_role_has_no_renewal_do_it() -> None:
         ("policies/web", {"subject": "CN=other.example.com"}),
         ("policies/own", {"issuer": "r"}),
         ("import/new", {"bundle": bundle, "issuer": "r"}),
+        ("import/same", {"bundle": bundle, "issuer": "r"}),  # the policy is unchanged, but the key is the caller's
         ("import/web", {"bundle": bundle, "subject": "CN=other.example.com", "issuer": "r"}),
     ):
         with pytest.raises(PermissionDenied):
             await node.ask("update", f"pki/managed/{path}", data, token=token)
     await node.ask("update", "pki/managed/import/new", {"bundle": bundle}, token=token)
+
+
+async def officer(node: CoreNode) -> str:
+    """Return a token that manages certificates and may issue with the role `r` only."""
+    rules = """path "pki/managed/*" { capabilities = ["create", "read", "update", "delete"] }
+    path "pki/issue/r" { capabilities = ["update"] }"""
+    await node.ask("update", "sys/policies/acl/officer", {"policy": rules})
+    return str((await node.auth("auth/token/create", {"policies": ["officer"]}))["client_token"])
+
+
+def store_as_released(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Store records as 0.2.0 does: without the authorized role."""
+    save = store.save
+    monkeypatch.setattr(store, "save", lambda *args: save(*args[:3], msgspec.structs.replace(args[3], role="")))
+
+
+@pytest.mark.parametrize("released", [False, True])
+@pytest.mark.parametrize("change", ["delete", "remap"])
+async def test_a_changed_issuer_does_not_hand_a_renewal_to_another_role(
+    monkeypatch: pytest.MonkeyPatch, change: str, released: bool
+) -> None:
+    if released:
+        store_as_released(monkeypatch)
+    node = await pki()
+    token, policy = await officer(node), {**POLICY, "subject": "CN=admin.other.example"}
+    await node.ask("update", "pki/roles/any", {"allow_any_name": True, "key_type": "ec"})
+    await node.ask("update", "pki/managed/certificates/own", {**policy, "renewed_at_percent": 0})
+    bundle = (await node.ask("read", "pki/managed/private/own/latest"))["value"]
+    await node.ask("update", "pki/managed/issuers/any", {"role": "r"}, token=token)
+    await node.ask("update", "pki/managed/import/web", {**policy, "bundle": bundle, "issuer": "any"}, token=token)
+    if change == "delete":
+        await node.ask("delete", "pki/managed/issuers/any", token=token)
+    else:
+        await node.ask("update", "pki/managed/issuers/any", {"role": "any"})
+    await node.ask("update", "pki/managed/policies/web", token=token)  # authorizes nothing
+    signed = await node.ask("list", "pki/certs")
+    node.time += 300 * DAY_S
+    await work(node)
+    number, _, failed = await kept(node)
+    assert number == 1
+    assert "write the certificate's policy again" in failed
+    assert await node.ask("list", "pki/certs") == signed
+
+    monkeypatch.undo()
+    await node.ask("update", "pki/managed/policies/web")
+    await work(node)
+    found = await node.ask("read", "pki/managed/certificates/web/latest")
+    assert (found["version"], found["renewal_role"]) == (2, "any")
+
+
+@pytest.mark.parametrize(
+    ("difference", "version"),
+    [
+        ({}, 2),
+        ({"code_signing_flag": True}, 1),
+        ({"max_ttl": "365d"}, 1),
+        ({"ou": "admins"}, 1),
+        ({"issuer_ref": "b"}, 1),
+    ],
+    ids=["none", "usage", "lifetime", "subject", "ca"],
+)
+async def test_a_released_record_is_renewed_only_with_an_equivalent_certificate(
+    monkeypatch: pytest.MonkeyPatch, difference: dict[str, Any], version: int
+) -> None:
+    store_as_released(monkeypatch)
+    role = {**WEB, "max_ttl": "90d"}
+    node = await pki(role)
+    second = {"common_name": "Root", "key_type": "ec", "ttl": "87600h", "issuer_name": "b"}
+    await node.ask("update", "pki/root/generate/internal", second)
+    await node.ask("update", "pki/roles/other", role | difference)
+    await node.ask("update", "pki/managed/issuers/other", {"role": "r"})
+    await node.ask("update", "pki/managed/certificates/web", {**POLICY, "issuer": "other"})
+    await node.ask("delete", "pki/managed/issuers/other")
+    node.time += 80 * DAY_S
+    await work(node)
+    assert (await kept(node))[0] == version
