@@ -51,7 +51,7 @@ _NUMBERS = {
 }
 _NAMES = {number: name for name, number in _NUMBERS.items()}
 _HKDF = 1
-_ATTRIBUTES, _TTL = "holdfast_attributes", "holdfast_version_ttl"
+_ATTRIBUTES, _TTL, _SEPARATE_CBC = "holdfast_attributes", "holdfast_version_ttl", "holdfast_separate_cbc"
 """What Vault has not, and leaves alone."""
 
 _NEVER = {"key": None, "hmac_key": None, "time": "0001-01-01T00:00:00Z", "creation_time": 0}
@@ -165,6 +165,8 @@ def _entry(kind: KeyType, version: Version, secret: Material) -> dict[str, Any]:
         entry["convergent_version"] = version.convergent
     if version.attributes is not None:
         entry[_ATTRIBUTES] = msgspec.to_builtins(version.attributes)
+    if version.separate_cbc:
+        entry[_SEPARATE_CBC] = True
     if version.chain:
         entry["certificate_chain"] = [_text(one) for one in version.chain]
     if not version.has_private:
@@ -211,6 +213,7 @@ def _version(kind: KeyType, policy: Mapping[str, Any], entry: Mapping[str, Any])
         convergent=convergent,
         has_private=bool(secret),
         chain=chain,
+        separate_cbc=entry.get(_SEPARATE_CBC, False),
         attributes=None if _ATTRIBUTES not in entry else msgspec.convert(entry[_ATTRIBUTES], Attributes),
     )
     return version, Material(key=secret, hmac_key=hmac_key)

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from holdfast.core.plugin import Compute
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
-from holdfast.engines.transit.keyring import Key, Material
+from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.proto.errors import InvalidArgument
 
 NONCE_BYTES = 12
@@ -63,6 +63,15 @@ def derive(secret: bytes, context: bytes, length: int) -> bytes:
     if not context:
         raise InvalidArgument("context is missing: this key is derived for each context", field="context")
     return HKDF(hashes.SHA256(), length, salt=None, info=context).derive(secret)
+
+
+def cbc_key(version: Version, secret: bytes) -> bytes:
+    """Return the key that a version uses for AES-CBC.
+
+    CBC with a chosen IV applies the block cipher to any block, which yields GCM's key stream under the same key."""
+    if not version.separate_cbc:
+        return secret
+    return HKDF(hashes.SHA256(), len(secret), salt=b"holdfast transit", info=b"AES-CBC").derive(secret)
 
 
 def signing_seed(key: Key, version: int, secret: Material, context: bytes) -> bytes:

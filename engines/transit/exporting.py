@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import padding
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem
+from holdfast.engines.transit.ciphers import cbc_key
 from holdfast.engines.transit.key_types import TYPES, Family, import_form, private_pem, public_key, public_pem
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.engines.transit.transfer import AES_BYTES
@@ -22,10 +23,12 @@ ENCRYPTION, SIGNING, HMAC, PUBLIC, CHAIN = (
     "public-key",
     "certificate-chain",
 )
-WHAT = (ENCRYPTION, SIGNING, HMAC, PUBLIC, CHAIN)
+CBC = "cbc-key"
+WHAT = (ENCRYPTION, CBC, SIGNING, HMAC, PUBLIC, CHAIN)
 _KNOWN_TO_ALL = (PUBLIC, CHAIN)
 
 _RSA = TYPES["rsa-4096"]
+_CBC_WARNING = "the separate AES-CBC key is not included: to decrypt CBC ciphertexts elsewhere, use backup/<name>"
 
 
 async def export(ctx: HandlerContext, view: StorageView) -> Response:
@@ -40,6 +43,7 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
         _check_exportable(key)
     kind = key.kind
     able = {ENCRYPTION: kind.encrypts, SIGNING: kind.signs, PUBLIC: kind.has_public_key, CHAIN: kind.signs}
+    able[CBC] = key.type.startswith("aes") and not key.derived
     if not able.get(what, True):
         raise InvalidArgument(f"a key of the type {key.type} has no {what}", field="what")
     shown = {}
@@ -66,7 +70,8 @@ async def export_wrapped(ctx: HandlerContext, view: StorageView) -> Response:
             form, public = import_form(key.kind, secret.key), to.versions[to.latest].public
             wrapped = await ctx.compute(_wrapped, form, ctx.random_bytes(AES_BYTES), public)
             shown[str(number)] = _text(wrapped)
-    return Response(data={"name": name, "type": key.kind.api_name, "keys": shown})
+    warnings = (_CBC_WARNING,) if any(key.versions[int(number)].separate_cbc for number in shown) else ()
+    return Response(data={"name": name, "type": key.kind.api_name, "keys": shown}, warnings=warnings)
 
 
 def _wrapped(key: bytes, aes_key: bytes, public: bytes) -> bytes:
@@ -107,7 +112,7 @@ def _exported(key: Key, number: int, secret: Material | None, what: str) -> str:
     if not secret.key:
         return ""
     if kind.family is Family.AEAD:
-        return _text(secret.key)
+        return _text(cbc_key(version, secret.key) if what == CBC else secret.key)
     if kind.family is Family.ED25519:
         return _text(secret.key + version.public)
     pem = private_pem(kind, secret.key)

@@ -17,15 +17,16 @@ from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import CBC
 from cryptography.hazmat.primitives.padding import PKCS7
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView, jose
+from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView, jose
 from holdfast.core.plugin.hsm import Hsm
 from holdfast.core.plugin.jose import BLOCK_BYTES, NONCE_BYTES, TAG_BYTES
-from holdfast.core.plugin.key_attributes import ENCRYPT, OPERATIONS, SIGN, UNWRAP, VERIFY, WRAP
+from holdfast.core.plugin.key_attributes import DECRYPT, ENCRYPT, OPERATIONS, SIGN, UNWRAP, VERIFY, WRAP
 from holdfast.engines.transit import store
+from holdfast.engines.transit.ciphers import cbc_key
 from holdfast.engines.transit.hsm import use as use_hsm
 from holdfast.engines.transit.keyring import Key
 from holdfast.engines.transit.showing import id_of, number_of
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 
 async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
@@ -45,12 +46,24 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     else:
         key.check_readable(number, "version")
     jose.check_algorithm(key.type, operation, data["algorithm"])
+    if operation == ENCRYPT and "CBC" in data["algorithm"] and not key.versions[number].separate_cbc:
+        await _check_may_decrypt(ctx, key, number)
     found = {"id": id_of(key, number), "version": number}
     if operation == VERIFY:
         public = key.versions[number].public
         valid = jose.is_genuine(public, data["value"], data["signature"], data["algorithm"])
         return Response(data=found | {"valid": valid})
     return Response(data=found | {name: _text(one) for name, one in (await _done(hsm, ctx, view, key, number)).items()})
+
+
+async def _check_may_decrypt(ctx: HandlerContext, key: Key, number: int) -> None:
+    """Authorize CBC encryption under a key that GCM uses too, which amounts to decryption: see `ciphers.cbc_key`."""
+    if not await ctx.allows(Operation.UPDATE, f"jose/{DECRYPT}/{ctx.fields['name']}"):
+        raise PermissionDenied(
+            "permission denied: this key version has no separate AES-CBC key, so CBC encryption also needs update on"
+            " jose/decrypt/<name>: use AES-GCM, or a version with separate_cbc_key"
+        )
+    key.check_use(number, DECRYPT, ctx.now)
 
 
 async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, number: int) -> dict[str, bytes]:
@@ -70,7 +83,7 @@ async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, numb
     if operation in (WRAP, UNWRAP):
         return {"value": _wrapped(secret, value) if operation == WRAP else _unwrapped(secret, value)}
     if "CBC" in algorithm:
-        iv = _cbc_iv(ctx, value)
+        iv, secret = _cbc_iv(ctx, value), cbc_key(key.versions[number], secret)
         return {"value": _by_cbc(secret, value, iv, algorithm, encrypts=operation == ENCRYPT), "iv": iv}
     if operation == ENCRYPT:
         return _encrypted(secret, value, ctx.data["aad"], ctx.random_bytes)

@@ -32,6 +32,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     chain: its certificate and those above, DER.
     attributes: None where it may be used for everything.
     hsm: what names it in the hardware security module (`hsm.py`); b"" where its material is stored.
+    separate_cbc: whether AES-CBC uses a key derived from the material (`ciphers.cbc_key`). Needs feature level 2.
     """
 
     created: datetime
@@ -41,6 +42,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     chain: tuple[bytes, ...] = ()
     attributes: Attributes | None = None
     hsm: bytes = b""
+    separate_cbc: bool = False
 
 
 class Material(msgspec.Struct, frozen=True, kw_only=True):

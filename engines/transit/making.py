@@ -6,7 +6,9 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Protocol
 
-from holdfast.core.plugin import Compute, StorageView
+import msgspec
+
+from holdfast.core.plugin import Compute, FeatureLevel, StorageView
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, generate, public_of
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
@@ -53,6 +55,7 @@ async def make(
         convergent=convergent,
         **settings,
     )
+    key = msgspec.structs.replace(key, versions={1: await _separate_cbc(view, key, version)})
     store.save(view, name, None, key, {1: secret})
     return key
 
@@ -62,7 +65,7 @@ async def rotate(means: Means, view: StorageView, name: str, key: Key) -> Key:
     if key.in_hsm:
         raise FailedPrecondition("this key is in a hardware security module: make its next version at versions/<name>")
     version, secret = await _version(means, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
-    rotated = key.with_version(version)
+    rotated = key.with_version(await _separate_cbc(view, key, version))
     store.save(view, name, key, rotated, {rotated.latest: secret})
     return rotated
 
@@ -70,6 +73,20 @@ async def rotate(means: Means, view: StorageView, name: str, key: Key) -> Key:
 def new_id(means: Means) -> str:
     """An id for a key."""
     return means.random_bytes(_ID_BYTES).hex()
+
+
+async def _separate_cbc(view: StorageView, key: Key, version: Version) -> Version:
+    """Give a generated AES version a CBC key of its own, unless other software may use its material: an exported key
+    must decrypt what it encrypted here, and so must a 0.2.0 node."""
+    if not key.type.startswith("aes") or key.derived or key.exportable:
+        return version
+    return msgspec.structs.replace(version, separate_cbc=await view.feature_level() >= FeatureLevel.V0_3)
+
+
+async def check_restorable(view: StorageView, key: Key) -> None:
+    """Raise FailedPrecondition for a key from a backup that a 0.2.0 node of this cluster would misread."""
+    if any(version.separate_cbc for version in key.versions.values()):
+        (await view.feature_level()).require(FeatureLevel.V0_3, "Restoring a key that has a separate AES-CBC key")
 
 
 async def _version(means: Means, kind: KeyType, key_size: int, convergent: int) -> tuple[Version, Material]:

@@ -10,6 +10,7 @@ from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, St
 from holdfast.core.plugin.sealed_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
 from holdfast.engines.transit import store
 from holdfast.engines.transit.keyring import Key, Material
+from holdfast.engines.transit.making import check_restorable
 from holdfast.engines.transit.recovery import check_free, described
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
@@ -48,5 +49,6 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     if await store.find(view, found.name) is not None:
         raise AlreadyExists("there is a key of this name: delete and purge it first")
     await check_free(view, found.name)
+    await check_restorable(view, found.key)
     store.save(view, found.name, None, found.key, found.secrets)
     return Response(data=await described(view, found.name, found.key, found.key.latest))

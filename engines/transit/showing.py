@@ -44,4 +44,5 @@ def shown(name: str, key: Key, number: int) -> dict[str, Any]:
         "tags": attributes.tags,
         "exportable": key.exportable,
         "hsm": bool(version.hsm),
+        "separate_cbc_key": version.separate_cbc,
     }

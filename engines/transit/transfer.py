@@ -34,7 +34,7 @@ from holdfast.engines.transit.key_types import (
 )
 from holdfast.engines.transit.keyring import Key, Material, Moment, Version, check_period
 from holdfast.engines.transit.keys import AUTO_ROTATE, BACKUP, DERIVED, EXPORTABLE, PARAMETER_SET, TYPE
-from holdfast.engines.transit.making import imported_version, new_id
+from holdfast.engines.transit.making import check_restorable, imported_version, new_id
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 _WRAPPING_TYPE = TYPES["rsa-4096"]
@@ -214,6 +214,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
         raise AlreadyExists("there is a key of this name: restore it under another, or replace this one with force")
     if before is not None:
         await check_unprotected(view)
+    await check_restorable(view, key)
     key = msgspec.structs.replace(key, restored=Moment(ctx.now, key.latest))
     store.save(view, name, before, key, secrets)
     return Response()
