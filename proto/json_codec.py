@@ -4,6 +4,9 @@ numbers with a fraction keep their spelling: 3.10 stays 3.10.
 `parse_object` and `encode` refuse, with the field named, what would not come back as it was sent: members given twice,
 NaN, numbers beyond a double, lone surrogates, integers of over 4,300 digits (Python's own limit). No message repeats a
 name or a value: both may be secret.
+
+Every function takes time linear in the size of its input. The common cases run in C; the rest makes one Python call for
+each value.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ import itertools
 import json
 import json.encoder
 import math
+import operator
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Self
@@ -26,18 +30,19 @@ DEPTH_MAX = 100
 
 _INTEGER_LIMIT = 10**4300
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
-_STRING = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"?', re.DOTALL)
+_SURROGATE_ESCAPE = re.compile(rb"\\u[dD]")
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
-_NO_BRACKETS = bytes(byte for byte in range(256) if byte not in _STEPS)
+_NO_BRACKETS = bytes(byte for byte in range(256) if byte not in b'[]{}"')
+_NO_COMMAS = bytes(byte for byte in range(256) if byte not in b',"')
+_CONTAINERS = frozenset({dict, list, tuple})
 
 
 def encode(value: object, *, field: str, bytes_max: int = DATA_BYTES_MAX, depth_max: int = DEPTH_MAX) -> bytes:
     """The value as UTF-8 JSON without spaces, members in their order. Raises InvalidArgument naming `field`."""
-    if is_ordinary(value, depth_max, whole=True):
-        encoded = _utf8(value)
-    else:
+    encoded = _encode_fast(value, depth_max)
+    if encoded is None:
         check(value, field=field, depth_max=depth_max)
-        text = dumps(value)
+        text = _COMPACT.write(value, "")
         encoded = None if not text.isascii() and _LONE_SURROGATE.search(text) else text.encode()
     if encoded is None:  # not raised where an error is caught: that one would carry the whole text along as its context
         raise InvalidArgument("a string is not valid Unicode (a lone surrogate): correct it", field=field)
@@ -61,7 +66,7 @@ def parse_object(data: bytes, *, field: str = "data", empty_ok: bool = False) ->
         raise InvalidArgument(f"{field} is nested more than {DEPTH_MAX} levels deep", field=field)
     try:
         value = _STRICT.decode(data.decode("utf-8"))
-        if b"\\ud" in data.lower():
+        if _SURROGATE_ESCAPE.search(data):
             dumps(value).encode()
     except _Refused as error:
         raise InvalidArgument(f"{field}: {error}", field=field) from None
@@ -84,11 +89,13 @@ def parse_object(data: bytes, *, field: str = "data", empty_ok: bool = False) ->
 class SpelledFloat(float):
     """A float that knows how it was written. text: as in the JSON that it came from."""
 
+    __slots__ = ("text",)
+
     text: str
 
     def __new__(cls, text: str) -> Self:
         """From JSON's own form of a number."""
-        made = super().__new__(cls, text)
+        made = float.__new__(cls, text)
         made.text = text
         return made
 
@@ -103,43 +110,38 @@ def number(text: str) -> float:
 
 
 _DECODER = json.JSONDecoder(parse_float=number)
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-"""Made once: `json.loads` and `json.dumps` make one for each text that is not of the usual form."""
+"""Created once: `json.loads` with options creates a decoder for each call."""
 
 
-def _writer() -> Callable[[object], str]:
-    """`_ENCODER.encode` for ordinary values, without the C encoder that it makes for each of them."""
-    make = getattr(json.encoder, "c_make_encoder", None)
-    if make is None:  # as in PyPy
-        return _ENCODER.encode
-    pieces = make(None, _ENCODER.default, json.encoder.encode_basestring, None, ":", ",", False, False, False)
-    return lambda value: "".join(pieces(value, 0))
-
-
-_write = _writer()
-
-
-def _utf8_writer() -> Callable[[object], bytes]:
-    """The same as UTF-8, for ordinary values without fractions, which msgspec writes in the same way, and sooner."""
+def _fast_encoder() -> tuple[Callable[[object], bytes], frozenset[type]]:
+    """An encoder in C, and the scalar types that it writes as `_Form` does. It raises ValueError for a lone surrogate,
+    for an integer of over 4,300 digits and for a spelled number beyond the range of a double."""
+    scalars = frozenset[type]({str, int, bool, type(None)})
     try:
         import msgspec  # which nodes have, and the machines of applications need not
     except ImportError:
-        return lambda value: _write(value).encode()
-    return msgspec.json.Encoder().encode
+        write = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
+        return lambda value: write(value).encode(), scalars
+
+    def spell(value: SpelledFloat) -> msgspec.Raw:
+        if not math.isfinite(value):
+            raise ValueError("beyond the range of a double")
+        return msgspec.Raw(value.text)
+
+    return msgspec.json.Encoder(enc_hook=spell).encode, scalars | {SpelledFloat}
 
 
-_write_utf8 = _utf8_writer()
+_write_fast, _FAST_SCALARS = _fast_encoder()
 
 
-def _utf8(value: object) -> bytes | None:
-    """None where a string is not valid Unicode."""
-    try:
-        return _write_utf8(value)
-    except UnicodeEncodeError:
+def _encode_fast(value: object, depth_max: int) -> bytes | None:
+    """The value as compact JSON in UTF-8; None if it needs the general encoder, or is invalid."""
+    if not _fits_fast_encoder(value, depth_max):
         return None
-
-
-_ORDINARY = frozenset({str, bool, type(None)})
+    try:
+        return _write_fast(value)
+    except ValueError:  # UnicodeEncodeError is one
+        return None
 
 
 def loads(text: str | bytes, **kwargs: Any) -> Any:
@@ -152,90 +154,112 @@ def loads(text: str | bytes, **kwargs: Any) -> Any:
 def dumps(value: object, *, indent: int | None = None, spaced: bool = False) -> str:
     """As `json.dumps`, with letters as they are. spaced: with a blank after each comma and colon, as in indented
     text. Raises what `json.dumps` raises, and ValueError for NaN."""
-    if not (spaced or indent) and is_ordinary(value):
-        return _write(value)
-    found = _spelled(value)
-    if not (found or spaced or indent):
-        return _ENCODER.encode(value)
-    form = _Form(indent, spaced=spaced or indent is not None)
-    return form.write(value, "\n") if found else form.plain(value)
+    if spaced or indent:
+        return _Form(indent, spaced=True).write(value, "\n")
+    encoded = _encode_fast(value, DEPTH_MAX + _ENVELOPE_DEPTH)
+    return _COMPACT.write(value, "") if encoded is None else encoded.decode()
 
 
-def is_ordinary(value: object, depth_max: int = DEPTH_MAX, *, whole: bool = False) -> bool:
-    """Whether a value is certain to be JSON as nearly all is: names that are strings, finite numbers of 64 bits, none
-    with a spelling of its own, nested at most `depth_max` deep. One that is not may be JSON all the same. whole: and
-    none with a fraction.
+_ENVELOPE_DEPTH = 8
+"""How many levels a response adds around stored data, at most."""
 
-    Asked of whatever is stored and answered, so it looks at exact types and calls nothing for a member."""
+
+def _fits_fast_encoder(value: object, depth_max: int) -> bool:
+    """Whether a value has only exact JSON types, string names, at most `depth_max` levels, and no float that `repr`
+    writes with an exponent (encoders spell those differently).
+
+    It runs for everything that is stored or returned, so it makes no call for a scalar."""
     members: Iterable[object]
     if type(value) is dict:
         for name in value:
             if type(name) is not str:
                 return False
         members = value.values()
-    elif type(value) is list:
+    elif type(value) is list or type(value) is tuple:
         members = value
     else:
-        return type(value) in _ORDINARY
+        return type(value) in _FAST_SCALARS
     for member in members:
-        kind = type(member)
-        if kind in _ORDINARY:
+        if type(member) in _FAST_SCALARS:
             continue
-        if kind is int:
-            if not -(2**63) <= member < 2**64:
+        if type(member) is float:
+            if member and not 1e-4 <= abs(member) < 1e16:
                 return False
-        elif kind is float:
-            if whole or not -math.inf < member < math.inf:
-                return False
-        elif depth_max <= 1 or not is_ordinary(member, depth_max - 1, whole=whole):
+        elif depth_max <= 1 or not _fits_fast_encoder(member, depth_max - 1):
             return False
     return True
 
 
-def _spelled(value: object) -> bool:
-    if type(value) is str:  # most are, and asking for a Mapping takes long
-        return False
-    if isinstance(value, Mapping):
-        return any(_spelled(member) for member in value.values())
-    if isinstance(value, list | tuple):
-        return any(_spelled(item) for item in value)
-    return isinstance(value, SpelledFloat)
+def exceeds(value: object, *, values_max: int, name_chars_max: float = math.inf) -> bool:
+    """Whether a JSON value holds more than `values_max` values (objects and arrays count), or names of more than
+    `name_chars_max` characters in total. It looks at `values_max` values at most."""
+    values_max -= 1
+    level = [value]
+    while not _CONTAINERS.isdisjoint(map(type, level)):
+        below: list[object] = []
+        for item in level:
+            if not isinstance(item, dict | list | tuple):
+                continue
+            values_max -= len(item)
+            if values_max < 0:
+                return True
+            if isinstance(item, dict):
+                name_chars_max -= sum(map(len, map(str, item)))
+                below += item.values()
+            else:
+                below += item
+        level = below
+    return name_chars_max < 0
+
+
+def _write_float(value: float) -> str:
+    if not math.isfinite(value):
+        raise ValueError("JSON has no NaN and no infinity")
+    return float.__repr__(value)
+
+
+_SCALAR_WRITERS: Mapping[type, Callable[[Any], str]] = {
+    str: json.encoder.encode_basestring,
+    int: int.__repr__,
+    float: _write_float,
+    SpelledFloat: operator.attrgetter("text"),
+    bool: {True: "true", False: "false"}.__getitem__,
+    type(None): {None: "null"}.__getitem__,
+}
 
 
 class _Form:
-    """How a text is laid out."""
+    """The general encoder, with the layout of its text."""
 
     def __init__(self, indent: int | None, *, spaced: bool) -> None:
         self._indent = indent
-        self._comma = "," if indent is not None or not spaced else ", "
+        self._comma = ", " if spaced and indent is None else ","
         self._colon = ": " if spaced else ":"
-
-    def plain(self, value: object) -> str:
-        """A value without spelled numbers."""
-        separators = (self._comma, self._colon)
-        return json.dumps(value, ensure_ascii=False, allow_nan=False, indent=self._indent, separators=separators)
 
     def write(self, value: object, line: str) -> str:
         """Any value. line: the line end and what the line of the value begins with."""
-        if isinstance(value, SpelledFloat):
-            return value.text
-        if not isinstance(value, Mapping | list | tuple) or not value:
-            return self.plain(value)
+        if (write_scalar := _SCALAR_WRITERS.get(type(value))) is not None:
+            return write_scalar(value)
         inner = line if self._indent is None else line + " " * self._indent
-        if isinstance(value, Mapping):
-            begin, end = "{", "}"
-            parts = [f"{_name(name)}{self._colon}{self.write(member, inner)}" for name, member in value.items()]
-        else:
+        if isinstance(value, list | tuple):
             begin, end = "[", "]"
             parts = [self.write(item, inner) for item in value]
-        if self._indent is None:
+        elif isinstance(value, Mapping):
+            begin, end = "{", "}"
+            parts = [f"{_name(name)}{self._colon}{self.write(member, inner)}" for name, member in value.items()]
+        else:  # a subclass of a scalar type, or no JSON
+            return json.dumps(value, ensure_ascii=False, allow_nan=False)
+        if self._indent is None or not parts:
             return f"{begin}{self._comma.join(parts)}{end}"
         return f"{begin}{inner}{f',{inner}'.join(parts)}{line}{end}"
 
 
+_COMPACT = _Form(None, spaced=False)
+
+
 def _name(key: object) -> str:
     """A member's name: `json.dumps` makes strings of numbers there."""
-    return json.dumps(key if isinstance(key, str) else json.dumps(key), ensure_ascii=False)
+    return json.encoder.encode_basestring(key if isinstance(key, str) else json.dumps(key))
 
 
 def check(value: object, *, field: str, depth_max: int = DEPTH_MAX) -> None:
@@ -287,7 +311,7 @@ def _double(text: str) -> float:
     value = float(text)
     if not math.isfinite(value):
         raise _Refused("a number is beyond the range of a double")
-    return number(text)
+    return value if repr(value) == text else SpelledFloat(text)
 
 
 def _no_constant(name: str) -> Any:
@@ -297,7 +321,17 @@ def _no_constant(name: str) -> Any:
 _STRICT = json.JSONDecoder(object_pairs_hook=_members, parse_float=_double, parse_constant=_no_constant)
 
 
+def count_commas(data: bytes) -> int:
+    """The number of commas outside strings: a lower bound of the number of values, without parsing them."""
+    return len(_outside_strings(data, _NO_COMMAS))
+
+
 def _depth(data: bytes) -> int:
     """The deepest nesting of brackets outside strings; for malformed JSON an upper bound is good enough."""
-    brackets = _STRING.sub(b"", data).translate(None, delete=_NO_BRACKETS)
-    return max(itertools.accumulate(map(_STEPS.__getitem__, brackets)), default=0)
+    return max(itertools.accumulate(map(_STEPS.__getitem__, _outside_strings(data, _NO_BRACKETS))), default=0)
+
+
+def _outside_strings(data: bytes, delete: bytes) -> bytes:
+    """What is outside the strings of a JSON text. delete: bytes to leave out; not the quote."""
+    unescaped = data.replace(b"\\\\", b"").replace(b'\\"', b"")
+    return b"".join(unescaped.translate(None, delete=delete).replace(b'""', b"").split(b'"')[::2])
