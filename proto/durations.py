@@ -20,13 +20,16 @@ _NUMBER = r"[0-9]{1,12}(?:\.[0-9]{1,9})?"
 _PART = re.compile(rf"({_NUMBER})({'|'.join(UNIT_S)})")
 _WHOLE = re.compile(rf"(?:{_PART.pattern})+")
 
+_CHARS_MAX = 256
+"""Every unit once, each with the longest number, fits."""
+
 
 def parse_seconds(text: str, *, bare: bool = True) -> Decimal | None:
     """The seconds that a text says, exactly; None for what is not a duration. bare: whether a number without a unit is
     one, in seconds."""
     if bare and re.fullmatch(_NUMBER, text):
         return Decimal(text)
-    if not _WHOLE.fullmatch(text):
+    if len(text) > _CHARS_MAX or not _WHOLE.fullmatch(text):
         return None
     return sum((Decimal(number) * UNIT_S[unit] for number, unit in _PART.findall(text)), Decimal(0))
 

@@ -4,6 +4,7 @@ itself, and each is answered by itself, with what it asks for or with its error.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
@@ -15,8 +16,8 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 ITEMS_MAX = 10_000
 """How many things one request may ask for."""
 
-_TURN = 256
-"""So many are done before others have their turn."""
+_SLICE_S = 0.002
+"""How long a batch runs before it yields to the event loop. The cost of an item varies a thousandfold with its key."""
 
 _REFERENCE = Text("Given back with the result of this item.")
 
@@ -82,7 +83,8 @@ async def _answered(
         return await serve(data), False, True
     results: list[dict[str, Any]] = []
     failures = 0
-    for number, item in enumerate(items, 1):
+    yield_at = time.perf_counter() + _SLICE_S
+    for item in items:
         result: dict[str, Any]
         reference = item.get("reference", "")
         try:
@@ -95,6 +97,7 @@ async def _answered(
             failures += 1
         result["reference"] = reference
         results.append(result)
-        if not number % _TURN:
+        if time.perf_counter() >= yield_at:
             await asyncio.sleep(0)
+            yield_at = time.perf_counter() + _SLICE_S
     return {"batch_results": results}, failures > 0, failures < len(items)

@@ -4,6 +4,9 @@
 
 A template is text with actions in double braces. An action is a pipeline: what is before a "|" is the last argument of
 what follows it. {{ if PIPELINE }}, {{ else }} and {{ end }} choose between texts. Pure.
+
+Functions such as `replace` and `base64` multiply the length of a value, so the total length of all intermediate values
+is limited, in proportion to the template.
 """
 
 from __future__ import annotations
@@ -12,18 +15,24 @@ import base64
 import hashlib
 import re
 import uuid
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
 
 from holdfast.proto.errors import InvalidArgument
+
+T = TypeVar("T")
 
 LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
 _LENGTH_MAX = 200
-_ACTION = re.compile(r"\{\{(.*?)\}\}", re.DOTALL)
+_DEPTH_MAX = 50
+_BUDGET_PER_CHAR = 64
+"""How many characters of intermediate values a template may produce for each character of its own."""
+
 _TOKEN = re.compile(r'\s*(?:(?P<text>"[^"\\]*"|`[^`]*`)|(?P<number>\d{1,9})|(?P<name>\.?[A-Za-z_]\w*)|(?P<sign>[()|]))')
 _UNFIT = re.compile(r"[^A-Za-z0-9_.@-]")
 
@@ -63,11 +72,12 @@ def made(template: str, facts: Facts, *, length_max: int = _LENGTH_MAX) -> str:
 
 def filled(template: str, facts: Facts) -> str:
     """A template's text, which may hold anything. Raises InvalidArgument."""
-    found, shown = "", [True]  # whether the text at each depth is wanted
-    for number, piece in enumerate(_ACTION.split(template)):
+    found, shown = list[str](), [True]  # whether the text at each depth is wanted
+    budget = _Budget(template, facts)
+    for number, piece in enumerate(_split(template)):
         words = piece.split(maxsplit=1) if number % 2 else []
         if words[:1] == ["if"]:
-            shown.append(shown[-1] and bool(_Action(piece.strip()[2:], facts).value()))
+            shown.append(shown[-1] and bool(_Action(piece.strip()[2:], facts, budget).value()))
         elif words in (["else"], ["end"]) and len(shown) == 1:
             _refuse("has an else or end without its if")
         elif words == ["else"]:
@@ -75,10 +85,40 @@ def filled(template: str, facts: Facts) -> str:
         elif words == ["end"]:
             shown.pop()
         elif shown[-1]:
-            found += str(_Action(piece, facts).value()) if number % 2 else piece
+            found.append(str(_Action(piece, facts, budget).value()) if number % 2 else piece)
     if len(shown) > 1:
         _refuse("has an if without its end")
-    return found
+    return "".join(found)
+
+
+def _split(template: str) -> Iterator[str]:
+    """Text and actions in turn, beginning and ending with text."""
+    at = 0
+    while (begin := template.find("{{", at)) >= 0 and (end := template.find("}}", begin + 2)) >= 0:
+        yield template[at:begin]
+        yield template[begin + 2 : end]
+        at = end + 2
+    yield template[at:]
+
+
+class _Budget:
+    """How many characters of intermediate values one evaluation of a template may still produce."""
+
+    def __init__(self, template: str, facts: Facts) -> None:
+        inputs = len(facts.display_name) + len(facts.role_name) + sum(map(len, facts.more.values()))
+        self._chars = _BUDGET_PER_CHAR * len(template) + 32 * inputs
+
+    def require(self, chars: int) -> None:
+        """Raise InvalidArgument unless a value of this length still fits."""
+        if chars > self._chars:
+            _refuse("produces intermediate values that are too long: use fewer steps that lengthen the text")
+
+    def charge(self, value: T) -> T:
+        """Count a value and return it."""
+        if isinstance(value, str | bytes):
+            self.require(len(value))
+            self._chars -= len(value)
+        return value
 
 
 def random_text(length: int, random_bytes: Callable[[int], bytes], letters: str = LETTERS) -> str:
@@ -97,9 +137,11 @@ def _repeated(byte: int, size: int) -> bytes:
 class _Action:
     """What stands in double braces."""
 
-    def __init__(self, text: str, facts: Facts) -> None:
-        self._tokens = list(_tokens(text))
+    def __init__(self, text: str, facts: Facts, budget: _Budget) -> None:
+        self._tokens = deque(_tokens(text))
         self._facts = facts
+        self._budget = budget
+        self._depth = 0
 
     def value(self) -> str | int:
         value = self._pipeline()
@@ -108,10 +150,14 @@ class _Action:
         return value
 
     def _pipeline(self) -> str | int:
-        value = self._command(None)
+        self._depth += 1
+        if self._depth > _DEPTH_MAX:
+            _refuse(f"has parentheses nested more than {_DEPTH_MAX} levels deep")
+        value = self._budget.charge(self._command(None))
         while self._tokens and self._tokens[0] == ("sign", "|"):
             del self._tokens[0]
-            value = self._command(value)
+            value = self._budget.charge(self._command(value))
+        self._depth -= 1
         return value
 
     def _command(self, piped: str | int | None) -> str | int:
@@ -123,18 +169,18 @@ class _Action:
         del self._tokens[0]
         arguments = []
         while self._tokens and self._tokens[0] not in (("sign", "|"), ("sign", ")")):
-            arguments.append(self._operand())
+            arguments.append(self._budget.charge(self._operand()))
         return self._call(text, arguments if piped is None else [*arguments, piped])
 
     def _operand(self) -> str | int:
-        kind, text = self._tokens.pop(0)
+        kind, text = self._tokens.popleft()
         if kind == "text":
             return text[1:-1]
         if kind == "number":
             return int(text)
         if (kind, text) == ("sign", "("):
             value = self._pipeline()
-            if not self._tokens or self._tokens.pop(0) != ("sign", ")"):
+            if not self._tokens or self._tokens.popleft() != ("sign", ")"):
                 _refuse("lacks a )")
             return value
         if text == ".DisplayName":
@@ -157,10 +203,16 @@ class _Action:
         if name == "unix_time_millis" and not arguments:
             return int(self._facts.now.timestamp() * 1000)
         try:
+            if name == "replace":  # the only function whose result can be quadratic in its arguments
+                self._budget.require(_replaced_length(*arguments))
             found: str | int = _FUNCTIONS[name](*arguments)
             return found
         except (KeyError, TypeError, ValueError, AttributeError):
             _refuse(f"uses a function wrongly, or one that there is none of: there are {', '.join(_NAMES)}")
+
+
+def _replaced_length(old: Any, new: Any, text: Any) -> int:
+    return len(text) + int(text.count(old)) * (len(new) - len(old))
 
 
 def _printf(form: str, *values: str | int) -> str:
@@ -207,8 +259,8 @@ _NAMES = sorted([*_FUNCTIONS, "random", "uuid", "unix_time", "unix_time_millis"]
 
 
 def _tokens(text: str) -> Iterator[tuple[str, str]]:
-    at = 0
-    while text[at:].strip():
+    at, end = 0, len(text.rstrip())
+    while at < end:
         found = _TOKEN.match(text, at)
         if found is None or found.lastgroup is None:
             _refuse("cannot be read")

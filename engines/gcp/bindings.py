@@ -73,7 +73,8 @@ def read(text: str) -> Bindings:
             refuse(item.at, 'expected resource "..." { roles = [...] }')
         if place(item.labels[0]) is None:
             refuse(item.at, "this kind of resource is not known here: see the documents")
-        roles = [role.value for member in body.items if member.key == "roles" for role in member.value.value]
+        lists = [member.value.value for member in body.items if member.key == "roles"]
+        roles = [role.value for one in lists for role in one] if all(isinstance(one, list) for one in lists) else []
         if not roles or not all(isinstance(role, str) and "roles/" in role for role in roles):
             refuse(item.at, 'a resource has roles, such as ["roles/viewer"]')
         if any("*" in name for name in (item.labels[0], *roles)):

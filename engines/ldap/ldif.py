@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import binascii
 import re
+from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NoReturn
@@ -107,7 +108,7 @@ def filled(entries: Sequence[Entry], facts: usernames.Facts, member: str) -> tup
 
 def same_dn(dn: str) -> str:
     """The same for a DN in other letter case or with other spaces."""
-    return re.sub(r"\s*([,=+])\s*", r"\1", dn).casefold()
+    return re.sub(r"(?:(?<!\s)\s+)?([,=+])\s*", r"\1", dn).casefold()  # each run of spaces is scanned once
 
 
 def _blocks(text: str, member: str) -> Iterator[list[tuple[str, Value]]]:
@@ -143,20 +144,22 @@ def _entry(lines: list[tuple[str, Value]], member: str) -> Entry:
             values.setdefault(name, []).append(value)
         return Entry(dn, how, tuple(Change("add", name, tuple(of)) for name, of in values.items()))
     if how == "modify" and rest:
-        return Entry(dn, how, tuple(_changes(rest, member)))
+        return Entry(dn, how, tuple(_changes(deque(rest), member)))
     return _refuse(member, "has an entry that does nothing, or whose changetype is none of add, modify and delete")
 
 
-def _changes(lines: list[tuple[str, Value]], member: str) -> Iterator[Change]:
+def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
     while lines:
-        how, attribute = lines.pop(0)
+        how, attribute = lines.popleft()
+        announced = attribute.template.strip().lower()
         values = []
         while lines and lines[0][0] != "-":
-            name, value = lines.pop(0)
-            if name.lower() != attribute.template.strip().lower():
+            name, value = lines.popleft()
+            if name.lower() != announced:
                 _refuse(member, "changes an attribute that it did not announce")
             values.append(value)
-        del lines[:1]
+        if lines:
+            lines.popleft()
         if how.lower() not in _HOW:
             _refuse(member, f"has a change that is none of {', '.join(_HOW)}")
         yield Change(how.lower(), attribute.template.strip(), tuple(values))

@@ -17,7 +17,8 @@ UNREADABLE = (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension, x509.Un
 """What the library raises for certificates and requests that it cannot read."""
 
 _SERIAL = re.compile(r"[0-9a-f]{1,2}([:-]?[0-9a-f]{2}){0,19}", re.IGNORECASE | re.ASCII)
-_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----.+?-----END \1-----", re.DOTALL)
+_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(?:(?!-----BEGIN ).)+?-----END \1-----", re.DOTALL)
+"""A block ends before the next one begins; otherwise each unterminated one is scanned to the end of the text."""
 
 
 def colons(serial: int) -> str:

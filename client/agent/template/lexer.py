@@ -51,10 +51,11 @@ def tokens(text: str, left: str = "{{", right: str = "}}") -> list[Token]:
     """The tokens of a template. left, right: what actions stand between. Raises TemplateError."""
     found: list[Token] = []
     at, trims = 0, False
+    line, counted = 1, 0  # the line of the offset `counted`
     while True:
         begins = text.find(left, at)
         literal = text[at:] if begins < 0 else text[at:begins]
-        line = text.count("\n", 0, at) + 1
+        line += text.count("\n", counted, at)
         if trims:
             literal = literal.lstrip(" \t\r\n")
         if begins < 0:
@@ -63,7 +64,7 @@ def tokens(text: str, left: str = "{{", right: str = "}}") -> list[Token]:
         if re.match(r"-[ \t\r\n]", text[inside : inside + 2]):
             literal, inside = literal.rstrip(" \t\r\n"), inside + 1
         found.append(Token("text", literal, line))
-        line = text.count("\n", 0, begins) + 1
+        line, counted = line + text.count("\n", at, begins), begins
         comment = re.compile(r"\s*/\*.*?\*/\s*?(?P<trims> -|\n-)?" + re.escape(right), re.DOTALL).match(text, inside)
         if comment is not None:
             at, trims = comment.end(), comment["trims"] is not None

@@ -119,6 +119,7 @@ class _Reader:
         self._tokens = found
         self._functions = functions
         self._at = 0
+        self._parentheses = 0
 
     def body(self, *, within: int, loops: int = 0) -> tuple[Sequence[Node], Token | None]:
         """Nodes up to an `else` or `end`, which is taken and returned. within: how deep this is."""
@@ -267,7 +268,11 @@ class _Reader:
             case "mark" if token.value == ".":
                 value = Variable(".", token.line)
             case "mark" if token.value == "(":
+                self._parentheses += 1
+                if self._parentheses > 64:
+                    refuse("parentheses are nested over 64 levels deep", token.line)
                 value = self._pipeline()
+                self._parentheses -= 1
                 self._space()
                 if self._take().value != ")":
                     refuse('a "(" has no ")"', token.line)
@@ -309,6 +314,8 @@ class _Reader:
 
 def _number(token: Token) -> int | float:
     text = token.value
+    if len(text) > 1000:
+        refuse("this number is too long", token.line)
     if "x" in text.lower():
         return int(text, 16)
     return float(text) if set(text) & set(".eE") else int(text)
