@@ -40,12 +40,14 @@ from holdfast.proto.errors import (
     FailedPrecondition,
     Fatal,
     HoldfastError,
+    InvalidArgument,
     NamespaceLocked,
     NoLeader,
     NotLeader,
     Overloaded,
     PermissionDenied,
     Sealed,
+    Unauthenticated,
     Unavailable,
 )
 from holdfast.storage.transaction import Transaction
@@ -72,6 +74,9 @@ class Core(CoreParts):
         Raises any HoldfastError but Fatal as the request's own; Fatal means that the node must stop. A write that
         raises anything but OutcomeUnknown has not taken effect; after OutcomeUnknown it has, or may have, or will, and
         a retry under the same request id takes effect once."""
+        if request.authenticate_only:
+            await self._authenticate(request)
+            return Response()
         if not request.leave and (action := self._router.action(request)) is not None:
             return await self._actions.handle(request, action)
         self._check_serving()
@@ -95,6 +100,29 @@ class Core(CoreParts):
             return as_lenient(call, await self._write(call))
         finally:
             self._in_flight -= 1
+
+    async def _authenticate(self, request: Request) -> None:
+        """Return if the request has a valid token: the request itself follows, and is limited, authorized and audited
+        then. Otherwise reject it here, on a follower too, so that the leader never sees it."""
+        self._check_serving()
+        call = self._accept(request)
+        with contextlib.suppress(Unauthenticated):
+            await self._committer.current(call, self._admission.recognize)
+            return
+        await self._limit(call)
+        await self._catch_up(call)  # the token may be newer than this node's state
+
+        async def decide(call: Call, txn: Transaction) -> None:
+            await self._admission.identify(call, txn)
+            try:
+                await self._admission.recognize(call, txn)
+            except Unauthenticated:  # on a path that needs no token
+                raise InvalidArgument(
+                    "the body is too large, or has too many values, for a request without a valid token: send less",
+                    field="data",
+                ) from None
+
+        await self._audited(call, self._committer.current(call, decide))
 
     async def serve_unauthenticated(self, request: Request) -> Response:
         """Serve a write whose credential is in its data, where the handler of its path checks it: no token and no

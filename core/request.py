@@ -70,6 +70,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     certificates: the chain that the client proved to hold, PEM, its own first; for paths of auth methods only.
     leave: whether it is only to be seen to that its codes count and that others approve, because what it asks for is no
         write: an action, or a stream.
+    authenticate_only: whether only the token is to be verified, on this node. A gateway sends this, without data,
+        before it parses a large body.
     forwarded_by: the node id that forwarded the request; empty on the first node. A request is forwarded once.
     """
 
@@ -90,6 +92,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
     leave: bool = False
+    authenticate_only: bool = False
     forwarded_by: str = ""
 
     def __repr__(self) -> str:

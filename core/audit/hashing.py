@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.keyed_hash import KeyedHash
+from holdfast.proto import json_codec
 from holdfast.proto.errors import Corruption
 
 AUDIT_PREFIX = "local/audit"
@@ -16,14 +17,24 @@ KEY_PATH = f"{AUDIT_PREFIX}/key"
 
 KEY_BYTES = 32
 
-VALUES_MAX = 4096
-"""How many values of one request or answer are hashed one by one. More of them stand under one hash, so that nobody
-makes a node compute hundreds of thousands of hashes, and write lines of tens of megabytes, with a small request."""
+
+class Detail(NamedTuple):
+    """How much of a request or response an entry shows value by value; more is recorded as one hash. So no request
+    makes a node compute hundreds of thousands of hashes, or write a line of megabytes."""
+
+    values_max: int
+    name_chars_max: int
+
+    def covers(self, value: Any) -> bool:
+        """Whether a JSON value is within these limits."""
+        return not json_codec.exceeds(value, values_max=self.values_max, name_chars_max=self.name_chars_max)
 
 
-_NESTING = frozenset({dict, list, tuple})
+AUTHENTICATED = Detail(values_max=4096, name_chars_max=128 * 1024)
+UNAUTHENTICATED = Detail(values_max=128, name_chars_max=2048)
+"""For the data of a request without a valid token: a client that anyone can be must not fill the audit disk."""
+
 _ONLY_STRINGS = frozenset({str})
-_SINGLE = frozenset({str, int, float, bool, type(None)})
 
 
 class Hasher:
@@ -47,12 +58,12 @@ class Hasher:
             return ""
         return "hmac-sha256:" + self._keyed.hex(value.encode(errors="surrogatepass"))
 
-    def scrub(self, value: Any) -> Any:
-        """A JSON value with every string and number hashed; names, booleans and null stay. One that holds over
-        VALUES_MAX values is one hash, of its JSON with sorted members and without spaces."""
-        if not _is_flat(value) and _holds_over(value, VALUES_MAX):
-            return self.hash(json.dumps(value, sort_keys=True, separators=(",", ":")))
-        return self._scrub(value)
+    def scrub(self, value: Any, detail: Detail = AUTHENTICATED) -> Any:
+        """A JSON value with every string and number hashed; names, booleans and null stay. One that exceeds `detail` is
+        one hash, of its JSON with sorted members and without spaces."""
+        if detail.covers(value):
+            return self._scrub(value)
+        return self.hash(json.dumps(value, sort_keys=True, separators=(",", ":")))
 
     def _scrub(self, value: Any) -> Any:
         if isinstance(value, str):
@@ -67,30 +78,6 @@ class Hasher:
         """As `hash`, of each: a list has a thousand names."""
         keyed = self._keyed.hex
         return ["hmac-sha256:" + keyed(value.encode("utf-8", "surrogatepass")) if value else "" for value in values]
-
-
-def _is_flat(value: Any) -> bool:
-    """Whether it is an object of a few members that hold no others: as most are."""
-    return type(value) is dict and len(value) < VALUES_MAX and _NESTING.isdisjoint(map(type, value.values()))
-
-
-def _holds_over(value: Any, count: int) -> bool:
-    """Whether a JSON value holds more than `count` values, objects and lists among them."""
-    level = [value]
-    while level:
-        count -= len(level)
-        if count < 0:
-            return True
-        if _SINGLE.issuperset(map(type, level)):
-            return False
-        below: list[Any] = []
-        for item in level:
-            if isinstance(item, dict):
-                below.extend(item.values())
-            elif isinstance(item, list | tuple):
-                below.extend(item)
-        level = below
-    return False
 
 
 def create_key(view: StorageView, random_bytes: Callable[[int], bytes]) -> None:

@@ -12,18 +12,21 @@ from cryptography import x509
 
 from holdfast.core.audit.broker import AuditBroker, AuditSource
 from holdfast.core.audit.entries import Asker, AuditEntry, Hashed, asker
-from holdfast.core.audit.hashing import KEY_PATH, Hasher
+from holdfast.core.audit.hashing import AUTHENTICATED, KEY_PATH, UNAUTHENTICATED, Hasher
 from holdfast.core.namespaces import Place
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, Response, StoredJson
 from holdfast.core.scope import ROOT
 from holdfast.core.tokens import Known, TokenEntry
 from holdfast.proto.errors import HoldfastError
-from holdfast.proto.json_codec import loads
+from holdfast.proto.json_codec import count_commas, dumps, loads
 from holdfast.storage.transaction import Transaction
 
 _KEPT_BYTES_MAX = 2048
 """How long the hashes of an answer may be, as JSON, to be kept for the next one like it."""
+
+_UNAUTHENTICATED_CLEAR_CHARS_MAX = 2048
+"""The longest value, as JSON, that `audit_non_hmac_request_keys` leaves unhashed in a request without a valid token."""
 
 
 class Standing(NamedTuple):
@@ -205,7 +208,8 @@ class AuditTrail:
         request = self._request
         place = self.place or Place(ROOT, "/".join(part for part in (request.namespace, request.path) if part))
         if self._hashed_data is None:
-            self._hashed_data = (_scrubbed(hasher, request.data, self.clear_keys[0]),)
+            scrub = _scrubbed if self.token is not None else _scrub_unauthenticated
+            self._hashed_data = (scrub(hasher, request.data, self.clear_keys[0]),)
         return AuditEntry(
             type=kind,
             time=rfc3339(at or self._now()),
@@ -275,11 +279,25 @@ def _scrubbed(hasher: Hasher, data: dict[str, Any] | None, clear: Sequence[str])
     if not data:
         return data
     if any(type(value) is StoredJson for value in data.values()):
-        data = {name: loads(value.text) if type(value) is StoredJson else value for name, value in data.items()}
+        data = {name: _load_stored(value) if type(value) is StoredJson else value for name, value in data.items()}
     scrubbed = hasher.scrub(data)
     if not clear or not isinstance(scrubbed, dict):
         return scrubbed
     return {name: data[name] if name in clear else value for name, value in scrubbed.items()}
+
+
+def _load_stored(stored: StoredJson) -> Any:
+    """Stored data as an object; as its text, for one hash, if it has more values than an entry shows."""
+    text, limit = stored.text, AUTHENTICATED.values_max
+    return text.decode() if len(text) > limit and count_commas(text) > limit else loads(text)
+
+
+def _scrub_unauthenticated(hasher: Hasher, data: dict[str, Any], clear: Sequence[str]) -> Any:
+    """As `_scrubbed`, within the limits for a request without a valid token."""
+    if not UNAUTHENTICATED.covers(data):
+        return hasher.scrub(data, UNAUTHENTICATED)
+    short = [name for name in clear if len(dumps(data.get(name))) <= _UNAUTHENTICATED_CLEAR_CHARS_MAX]
+    return _scrubbed(hasher, data, short)
 
 
 def _wrapping(hasher: Hasher, response: Response) -> Any:

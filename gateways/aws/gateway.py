@@ -191,7 +191,7 @@ class AwsGateway:
 def _request_id_of(scope: Scope) -> RequestId | None:
     """The id that AWS's clients send with a request and each of its retries, so that it takes effect once. They count
     their attempts and do not say how old the first is: it counts as old as one can be."""
-    retried = re.search(r"attempt=(\d+)", _header(scope, b"amz-sdk-request"))
+    retried = re.search(r"attempt=(\d{1,9})", _header(scope, b"amz-sdk-request"))
     age_ms = RETRY_AGE_MS_MAX if retried is not None and int(retried[1]) > 1 else 0
     try:
         return RequestId(client=UUID(_header(scope, b"amz-sdk-invocation-id")).bytes, sequence=0, age_ms=age_ms)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 
+from holdfast.core.request import Operation
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.azure import certificates, keys, login, secrets
 from holdfast.gateways.azure.places import AzurePlaces, place_of
@@ -14,7 +15,7 @@ from holdfast.gateways.azure.refusals import challenge, refusal
 from holdfast.gateways.azure.requests import Asked, bearer_of, call_of, check_version, header, path_of, query_of
 from holdfast.gateways.azure.vault import Answer, Handle, Vault, nowhere
 from holdfast.gateways.common.accesses import KeepsAccesses
-from holdfast.gateways.common.bodies import whole_body
+from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
 from holdfast.gateways.common.call import Call, address_of
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.proto.errors import HoldfastError, Unauthenticated
@@ -40,6 +41,7 @@ class AzureGateway:
     def __init__(self, interceptor: Interceptor, handle: Handle, places: AzurePlaces) -> None:
         self._interceptor = interceptor
         self._handle = KeepsAccesses(handle)
+        self._bodies = BodyParser(handle)
         self._places = places
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -84,6 +86,8 @@ class AzureGateway:
         return await login.serve(self._handle, self._places, asked, call)
 
     async def _answer(self, asked: Asked, call: Call) -> Answer:
+        if is_large(asked.body):
+            await self._bodies.authenticate(call, Operation.UPDATE, asked.path[0])
         return await _SERVED[asked.path[0]](Vault(self._handle, call, asked, self._places))
 
 

@@ -4,13 +4,14 @@ a client that shows an assertion. The access token is Holdfast's own."""
 from __future__ import annotations
 
 from typing import Any
-from urllib.parse import parse_qs
 
 from holdfast.core.request import Operation
 from holdfast.gateways.azure.places import AzurePlaces
 from holdfast.gateways.azure.requests import Asked
 from holdfast.gateways.azure.vault import Answer, Handle
 from holdfast.gateways.common.call import Call, request_of
+from holdfast.gateways.common.forms import parse_form
+from holdfast.gateways.common.limits import UNAUTHENTICATED_BYTES_MAX
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 _ASSERTION = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
@@ -79,8 +80,11 @@ def _configuration(url: str, tenant: str) -> dict[str, Any]:
 
 def _login(places: AzurePlaces, body: bytes) -> tuple[str, dict[str, Any]]:
     """The path and the members of the login. Raises InvalidArgument."""
+    if len(body) > UNAUTHENTICATED_BYTES_MAX:
+        raise InvalidArgument(f"the form is larger than {UNAUTHENTICATED_BYTES_MAX} bytes: send less", field="body")
     try:
-        form = {name: given[-1] for name, given in parse_qs(body.decode(), max_num_fields=100).items()}
+        body.decode()
+        form = {name: value for name, value in parse_form(body, fields_max=100, errors="replace") if value}
     except ValueError:
         raise InvalidArgument("the body must be a form in UTF-8", field="body") from None
     if form.get("grant_type") != "client_credentials":

@@ -7,12 +7,12 @@ import binascii
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, TypeVar
-from urllib.parse import parse_qs, unquote_to_bytes
 
 import msgspec
 
 from holdfast.gateways.azure.places import Place
 from holdfast.gateways.common.call import Call, timeout_of, token_of
+from holdfast.gateways.common.forms import parse_form, unquote
 from holdfast.gateways.common.validation import misfit
 from holdfast.proto.errors import InvalidArgument
 
@@ -69,10 +69,8 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
 def path_of(raw_path: bytes) -> tuple[str, ...]:
     """The segments. Names with a slash in them come escaped twice, since clients escape what stands in an id again."""
     try:
-        segments = [
-            unquote_to_bytes(part).decode() for part in raw_path.partition(b"?")[0].removeprefix(b"/").split(b"/")
-        ]
-        segments = [unquote_to_bytes(one).decode() if _ESCAPED.search(one) else one for one in segments]
+        segments = [unquote(part).decode() for part in raw_path.partition(b"?")[0].removeprefix(b"/").split(b"/")]
+        segments = [unquote(one.encode()).decode() if _ESCAPED.search(one) else one for one in segments]
     except UnicodeDecodeError:
         raise InvalidArgument("the path is not UTF-8: encode its characters as %XX of UTF-8", field="path") from None
     return tuple(segments[:-1] if segments[-1] == "" else segments)
@@ -81,10 +79,11 @@ def path_of(raw_path: bytes) -> tuple[str, ...]:
 def query_of(query: bytes) -> dict[str, str]:
     """The query; the last of several counts."""
     try:
-        found = parse_qs(query.decode("ascii"), keep_blank_values=True, errors="strict", max_num_fields=100)
+        query.decode("ascii")
+        fields = parse_form(query, fields_max=100)
     except ValueError:
         raise InvalidArgument("the query does not parse: encode it as %XX of UTF-8", field="query") from None
-    return {name.lower(): values[-1] for name, values in found.items()}
+    return {name.lower(): value for name, value in fields}
 
 
 def check_version(query: Mapping[str, str]) -> None:

@@ -1,11 +1,54 @@
-"""The body of an HTTP request."""
+"""The body of a request: receiving it, and parsing a large one only for a caller with a valid token."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import msgspec
+
+from holdfast.core.request import Operation, Request, Response
+from holdfast.core.worker_pool import WorkerPool
 from holdfast.gateways.asgi import Receive
+from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.interceptor import Intake
-from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX
+from holdfast.gateways.common.limits import (
+    RECEIVED_BYTES_MAX,
+    REQUESTS_IN_FLIGHT_MAX,
+    UNAUTHENTICATED_BYTES_MAX,
+    UNAUTHENTICATED_VALUES_MAX,
+)
 from holdfast.proto.errors import InvalidArgument, Unavailable
+
+T = TypeVar("T")
+
+
+def is_large(body: bytes) -> bool:
+    """Whether a body is too expensive to parse for an unauthenticated client."""
+    return len(body) > UNAUTHENTICATED_BYTES_MAX or _has_many_values(body)
+
+
+def _has_many_values(body: bytes) -> bool:
+    return len(body) > UNAUTHENTICATED_VALUES_MAX and sum(map(body.count, b",[{")) > UNAUTHENTICATED_VALUES_MAX
+
+
+class BodyParser:
+    """Runs a gateway's parser. handle: core's."""
+
+    def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
+        self._handle = handle
+        self._worker = WorkerPool(running_max=1, waiting_max=REQUESTS_IN_FLIGHT_MAX)  # more would only share the GIL
+
+    async def authenticate(self, call: Call, operation: Operation, path: str) -> None:
+        """Have core reject the request, with rate limits and audit entries as usual, unless its token is valid."""
+        await self._handle(msgspec.structs.replace(request_of(call, operation, path), authenticate_only=True))
+
+    async def parse(self, call: Call, operation: Operation, path: str, body: bytes, parse: Callable[[bytes], T]) -> T:
+        """`parse(body)`. A large body needs a valid token first, and one with many values is parsed in a thread."""
+        if not is_large(body):
+            return parse(body)
+        await self.authenticate(call, operation, path)
+        return await self._worker.run(parse, body) if _has_many_values(body) else parse(body)
 
 
 async def whole_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:

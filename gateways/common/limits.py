@@ -8,6 +8,17 @@ from __future__ import annotations
 RECEIVED_BYTES_MAX = 2 * 1024 * 1024
 """The largest message taken in: a secret of 1 MiB and what is around it. It is read before its token is known."""
 
+UNAUTHENTICATED_BYTES_MAX = 256 * 1024
+"""The largest body that is parsed, or forwarded to the leader, before its token is verified. The largest login, a
+Kerberos ticket, has a third of it."""
+
+UNAUTHENTICATED_VALUES_MAX = 4096
+"""How many commas and opening brackets such a body may have: an upper bound of its JSON values, each of which costs as
+much time as several hundred bytes of a string."""
+
+LIST_MESSAGE_BYTES_MAX = 256 * 1024
+"""The largest gRPC message that holds a list or map of messages, which take 2 bytes each to send and 100 to decode."""
+
 INCOMING_BYTES_MAX = 256 * 1024 * 1024
 """What all messages may take together that have not come whole yet: so much unauthenticated clients can make a node
 hold."""

@@ -93,10 +93,10 @@ class Encoded:
         self.parts = parts
 
 
-def check_size(size: int) -> None:
+def check_size(size: int, bytes_max: int = RECEIVED_BYTES_MAX) -> None:
     """Raises MessageTooLarge."""
-    if size > RECEIVED_BYTES_MAX:
-        raise MessageTooLarge(f"the message is larger than {RECEIVED_BYTES_MAX} bytes: send less at once")
+    if size > bytes_max:
+        raise MessageTooLarge(f"the message is larger than {bytes_max} bytes: send less at once")
 
 
 def inflated(message: bytes, encoding: str) -> bytes:

@@ -144,7 +144,6 @@ class GrpcGateway:
         event = await receive()
         body: bytes = event.get("body", b"")
         if len(body) >= PREFIX_BYTES and body[0] == 0 and len(body) == PREFIX_BYTES + int.from_bytes(body[1:5], "big"):
-            check_size(len(body) - PREFIX_BYTES)
             return _parse(rpc, body[PREFIX_BYTES:])
         held: Event | None = event
 
@@ -158,6 +157,7 @@ class GrpcGateway:
 
 
 def _parse(rpc: Rpc, data: bytes) -> Message:
+    check_size(len(data), rpc.bytes_max)
     try:
         return rpc.parse(data)
     except DecodeError:
@@ -168,6 +168,7 @@ async def _parsed(rpc: Rpc, frames: Frames) -> AsyncIterator[Message]:
     messages = aiter(frames)
     while (data := await in_step(anext(messages, None))) is not None:
         yield _parse(rpc, data)
+        await asyncio.sleep(0)  # one chunk of the body can hold 400,000 messages
 
 
 def _encoding(scope: Scope) -> str:

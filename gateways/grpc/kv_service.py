@@ -12,6 +12,7 @@ import msgspec
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
+from holdfast.gateways.common.bodies import BodyParser
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.limits import BATCH_GET_MAX
 from holdfast.gateways.common.validation import (
@@ -43,6 +44,7 @@ class KvService:
         watches: Watches,
     ) -> None:
         self._handle = handle
+        self._bodies = BodyParser(handle)
         self._read_all = read_all
         self._watches = watches
 
@@ -64,7 +66,7 @@ class KvService:
         self, message: pb.PutRequest | pb.PatchRequest, call: Call, operation: Operation
     ) -> dict[str, Any]:
         path = _path(message.mount, "data", message.path)
-        data: dict[str, Any] = {"data": parse_object(message.data)}
+        data: dict[str, Any] = {"data": await self._bodies.parse(call, operation, path, message.data, parse_object)}
         if message.HasField("cas"):
             if message.cas > CAS_MAX:
                 raise InvalidArgument("cas is not a version", field="cas")

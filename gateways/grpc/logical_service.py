@@ -7,6 +7,7 @@ import base64
 from collections.abc import Awaitable, Callable
 
 from holdfast.core.request import Operation, Request, Response
+from holdfast.gateways.common.bodies import BodyParser
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.validation import check_logical_path
 from holdfast.gateways.grpc.rpc import wrapping_rpc
@@ -28,6 +29,7 @@ class LogicalService:
 
     def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
         self._handle = handle
+        self._bodies = BodyParser(handle)
 
     @wrapping_rpc
     async def Execute(self, message: pb.ExecuteRequest, call: Call) -> pb.ExecuteResponse:
@@ -39,7 +41,7 @@ class LogicalService:
             path = path.removesuffix("/")
         elif path.endswith("/"):
             raise InvalidArgument("path must not end with '/'; only a LIST names a folder", field="path")
-        data = parse_object(message.data, empty_ok=True)
+        data = await self._bodies.parse(call, operation, path, message.data, parse_object) if message.data else {}
         response = await self._handle(request_of(call, operation, path, data))
         return pb.ExecuteResponse(
             data=_data(response),

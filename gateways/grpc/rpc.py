@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from holdfast.gateways.common.interceptor import Entry
+from holdfast.gateways.common.limits import LIST_MESSAGE_BYTES_MAX, RECEIVED_BYTES_MAX
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -21,13 +22,14 @@ _MARK = "holdfast_entry"
 
 
 class Rpc(msgspec.Struct, frozen=True, kw_only=True):
-    """A method as it is served. parse: a message from its bytes."""
+    """A method as it is served. parse: a message from its bytes. bytes_max: of a message."""
 
     entry: Entry
     parse: Callable[[bytes], Message]
     handle: Callable[..., Any]
     client_streams: bool
     server_streams: bool
+    bytes_max: int = RECEIVED_BYTES_MAX
 
 
 def rpc(handler: F) -> F:
@@ -72,10 +74,18 @@ def _method(method: Any, servicer: object) -> Rpc:
     entry = msgspec.structs.replace(entry_of(handle), name=f"{method.containing_service.name}/{method.name}")
     streams: bool = method.client_streaming or method.server_streaming
     assert streams == (entry.stream_s is not None), f"{entry.name}: marked as something else than the protocol says"
+    request_type = GetMessageClass(method.input_type)
     return Rpc(
         entry=entry,
-        parse=GetMessageClass(method.input_type).FromString,
+        parse=request_type.FromString,
         handle=handle,
         client_streams=method.client_streaming,
         server_streams=method.server_streaming,
+        bytes_max=LIST_MESSAGE_BYTES_MAX if _lists_messages(request_type()) else RECEIVED_BYTES_MAX,
     )
+
+
+def _lists_messages(message: Message) -> bool:
+    """Whether a message's type has a list or map of messages, at any depth. No request type is recursive."""
+    fields = (getattr(message, field.name) for field in message.DESCRIPTOR.fields if field.message_type)
+    return any(not isinstance(field, Message) or _lists_messages(field) for field in fields)

@@ -12,7 +12,7 @@ from functools import partial
 from holdfast.core.mounts import NO_ROUTE
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
-from holdfast.gateways.common.bodies import whole_body
+from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
 from holdfast.gateways.common.call import Call, address_of, request_of
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX
@@ -25,7 +25,15 @@ from holdfast.gateways.vault.differences import (
 )
 from holdfast.gateways.vault.health import Elections, health_answer, split_query
 from holdfast.gateways.vault.refusals import refusal
-from holdfast.gateways.vault.requests import VaultRequest, call_of, headers_of, parse_request, path_of, with_basic
+from holdfast.gateways.vault.requests import (
+    WITH_BODY,
+    VaultRequest,
+    call_of,
+    headers_of,
+    parse_request,
+    path_of,
+    with_basic,
+)
 from holdfast.gateways.vault.responses import Answer, answer_of, encoded, in_order
 from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, CutOff, serve_snapshot
 from holdfast.proto.errors import (
@@ -65,6 +73,7 @@ class VaultGateway:
     ) -> None:
         self._interceptor = interceptor
         self._handle = handle
+        self._bodies = BodyParser(handle)
         self._elections = Elections(handle)
         self._snapshots = snapshots
         self._leader_address = leader_address
@@ -95,20 +104,26 @@ class VaultGateway:
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive)
             return await self._interceptor.serve(SNAPSHOT_ENTRY, _call_of, source, stream, send)
-        kind, accept = headers.get("content_type", ""), headers.get("accept", "")
-        asked = parse_request(method, path, scope["query_string"], kind, await self._body(receive, path), accept)
-        if headers.get("authorization", "").lower().startswith("negotiate ") and path.endswith("/login"):
-            asked.data.setdefault("authorization", headers["authorization"])  # a Kerberos ticket
+        body = await self._body(receive, path)
+        deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)
+        asked = _parse(scope, headers, path, b"" if deferred else body)
         if _stays(headers) and (leader := self._leader_address()):
             return Answer(307, headers=((b"location", _location(leader, scope)),))
-        if headers.get("authorization", "")[:6].lower() == "basic ":
-            asked = with_basic(asked, headers["authorization"])
+        if deferred:
+            answer = partial(self._answer_large, body, partial(_parse, scope, headers, path))
+            return await self._interceptor.serve(_entry(asked), _call_of, source, answer, asked)
         return await self._interceptor.serve(_entry(asked), _call_of, source, self._answer, asked)
 
     async def _body(self, receive: Receive, path: str) -> bytes:
         return await whole_body(
             receive, self._interceptor.intake, _STRANGERS_BYTES_MAX if path in _UNCOUNTED else RECEIVED_BYTES_MAX
         )
+
+    async def _answer_large(
+        self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call
+    ) -> Answer:
+        """head: the request without its body."""
+        return await self._answer(await self._bodies.parse(call, head.operation, head.path, body, parse), call)
 
     async def _answer(self, asked: VaultRequest, call: Call) -> Answer:
         if asked.help:
@@ -150,6 +165,16 @@ class VaultGateway:
             raise error
         hint = Response(warnings=(versioned_path_hint(asked.operation),))
         return answer_of(hint, asked.operation, asked.path, call.id)._replace(status=404)
+
+
+def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> VaultRequest:
+    """The request, with the credentials that some logins send in the Authorization header."""
+    kind, accept = headers.get("content_type", ""), headers.get("accept", "")
+    asked = parse_request(scope["method"], path, scope["query_string"], kind, body, accept)
+    authorization = headers.get("authorization", "")
+    if authorization[:10].lower() == "negotiate " and path.endswith("/login"):
+        asked.data.setdefault("authorization", authorization)  # a Kerberos ticket
+    return with_basic(asked, authorization) if authorization[:6].lower() == "basic " else asked
 
 
 def _entry(asked: VaultRequest) -> Entry:

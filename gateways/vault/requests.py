@@ -7,12 +7,13 @@ import codecs
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
-from urllib.parse import parse_qsl, unquote_plus, unquote_to_bytes
+from urllib.parse import unquote_plus
 
 import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.common.call import Call, consistency_of, mfa_of, request_id_of, timeout_of, token_of, wrap_ttl_of
+from holdfast.gateways.common.forms import parse_form, unquote
 from holdfast.proto.errors import InvalidArgument, Unimplemented
 from holdfast.proto.json_codec import parse_object
 
@@ -30,7 +31,9 @@ _OPERATIONS = {
     "PATCH": Operation.PATCH,
     "DELETE": Operation.DELETE,
 }
-_WITH_BODY = (Operation.UPDATE, Operation.PATCH)
+
+WITH_BODY = frozenset(("POST", "PUT", "PATCH"))
+"""Methods whose body is parsed."""
 
 WRITING = frozenset(("POST", "PUT", "PATCH", "DELETE"))
 """Methods that ask for a change."""
@@ -112,14 +115,14 @@ def parse_request(
         lists, scans = _flag(members, "list"), _flag(members, "scan")
         if lists or scans:
             method, operation = ("SCAN" if scans else "LIST"), Operation.LIST
-    if operation in _WITH_BODY:
+    if method in WITH_BODY:
         members = _body(content_type, body)
     if method == "SCAN":
         members["recursive"] = True
     if path == _METRICS and accept.startswith(_OPEN_METRICS):
         members.setdefault("format", "prometheus")
-    if operation is Operation.READ and "//" in path and (ocsp := _OCSP_PATH.fullmatch(path)):
-        operation, path, members = Operation.UPDATE, ocsp["path"], {"request": ocsp["request"]}
+    if operation is Operation.READ and "//" in path and (ocsp := _split_ocsp(path)):
+        operation, path, members = Operation.UPDATE, ocsp[0], {"request": ocsp[1]}
     if operation is Operation.UPDATE and _MOUNT.fullmatch(path):
         members = _as_vault_names_kv(members)
     return VaultRequest(operation=operation, path=path, data=members, help=shows_help)
@@ -145,8 +148,14 @@ def with_basic(asked: VaultRequest, authorization: str) -> VaultRequest:
 _METRICS, _OPEN_METRICS = "sys/metrics", "application/openmetrics-text"
 """What Prometheus asks for, and how one knows it."""
 
-_OCSP_PATH = re.compile(r"(?P<path>(.+/)?ocsp)/(?P<request>[A-Za-z0-9+/]+={0,2})")
-"""A request of OCSP in a path, which is base64 and may hold slashes that follow one another."""
+_BASE64 = re.compile(r"[A-Za-z0-9+/]+={0,2}")
+
+
+def _split_ocsp(path: str) -> tuple[str, str] | None:
+    """The responder's path and the OCSP request after it, which is base64 and may hold consecutive slashes."""
+    before, found, request = f"/{path}".rpartition("/ocsp/")
+    return (f"{before}/ocsp"[1:], request) if found and _BASE64.fullmatch(request) else None
+
 
 _MOUNT = re.compile(r"sys/mounts/(?!.*/tune$).+")
 _KV = {"kv": "1", "kv-v1": "1", "kv-v2": "2", "generic": "1"}
@@ -165,7 +174,7 @@ def _as_vault_names_kv(mount: dict[str, Any]) -> dict[str, Any]:
 def path_of(raw_path: bytes) -> str:
     """The path below `/v1/`; a slash at its end, which Vault's clients send with lists, says nothing."""
     try:
-        path = unquote_to_bytes(raw_path.partition(b"?")[0]).decode()
+        path = unquote(raw_path.partition(b"?")[0]).decode()
     except UnicodeDecodeError:
         raise InvalidArgument("the path is not UTF-8: encode its characters as %XX of UTF-8", field="path") from None
     return path.removeprefix(PREFIX).removesuffix("/")
@@ -175,9 +184,8 @@ def _query(query: bytes) -> dict[str, Any]:
     if not query:
         return {}
     try:
-        pairs = parse_qsl(
-            query.decode("ascii"), keep_blank_values=True, errors="strict", max_num_fields=_QUERY_PAIRS_MAX
-        )
+        query.decode("ascii")
+        pairs = parse_form(query, fields_max=_QUERY_PAIRS_MAX)
     except ValueError:  # UnicodeDecodeError is one
         raise InvalidArgument(
             "the query does not parse: encode names and values as %XX of UTF-8", field="query"

@@ -1,0 +1,31 @@
+"""Percent-encoding, as in paths, queries and forms. Pure.
+
+The results are those of `urllib.parse`, which takes about a microsecond and 150 bytes of memory for each "%".
+"""
+
+from __future__ import annotations
+
+import re
+
+_ESCAPE = re.compile(rb"%(?=[0-9A-Fa-f]{2})")
+
+
+def unquote(data: bytes) -> bytes:
+    """Replace each %XX by its byte. A "%" that begins no escape is left as it is."""
+    if b"%" not in data:
+        return data
+    data = data.replace(b"\\", b"\\\\")
+    try:  # %XX is Python's \xXX, whose decoder is in C
+        return data.replace(b"%", b"\\x").decode("unicode_escape").encode("latin-1")
+    except UnicodeDecodeError:
+        return _ESCAPE.sub(rb"\\x", data).decode("unicode_escape").encode("latin-1")
+
+
+def parse_form(data: bytes, *, fields_max: int, errors: str = "strict") -> list[tuple[str, str]]:
+    """The names and values of a query or form, in order; a value may be empty. errors: as for `bytes.decode`.
+
+    Raises ValueError for more than `fields_max` fields, and for text that is not UTF-8."""
+    if data.count(b"&") >= fields_max:
+        raise ValueError("too many fields")
+    fields = (field.partition(b"=") for field in data.replace(b"+", b" ").split(b"&") if field)
+    return [(unquote(name).decode(errors=errors), unquote(value).decode(errors=errors)) for name, _, value in fields]

@@ -1,0 +1,194 @@
+"""A large body is parsed only for a caller with a valid token, and what others send leaves small audit entries."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.gateway import Meter, answered, told
+from support.local_consensus import LocalConsensus
+
+from holdfast.cluster.raft.consensus import Role
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.audit import AuditBroker
+from holdfast.core.plugin import batches
+from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.gateways.asgi import App, Event
+from holdfast.gateways.azure.gateway import AzureGateway
+from holdfast.gateways.azure.places import AzurePlaces
+from holdfast.gateways.common.interceptor import Interceptor
+from holdfast.gateways.common.limits import LIST_MESSAGE_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX
+from holdfast.gateways.grpc.frames import frame
+from holdfast.gateways.grpc.gateway import GrpcGateway
+from holdfast.gateways.grpc.kv_service import KvService
+from holdfast.gateways.grpc.logical_service import LogicalService
+from holdfast.gateways.grpc.rpc import methods_of
+from holdfast.proto.v1 import kv_pb2, logical_pb2
+
+MANY_VALUES = b'{"data":{"a":[1.10,1e+16,1E5,"\xf0\x9f\x98\x80"' + b",0" * 5000 + b"]}}"
+MANY_BYTES = b'{"data":{"a":"%b"}}' % (b"x" * UNAUTHENTICATED_BYTES_MAX)
+
+large_bodies = pytest.mark.parametrize("body", [MANY_VALUES, MANY_BYTES], ids=["many values", "many bytes"])
+invalid_tokens = pytest.mark.parametrize("token", ["", "unknown"])
+
+
+class Lines:
+    """An audit device that keeps its lines."""
+
+    name = "lines"
+
+    def __init__(self) -> None:
+        self.lines: list[bytes] = []
+
+    async def record(self, entry: bytes) -> None:
+        self.lines.append(entry)
+
+
+async def _respond(app: App, path: str, body: bytes, headers: dict[str, str], method: str = "POST") -> list[Event]:
+    sent = list[Event]()
+
+    async def receive() -> Event:
+        return {"type": "http.request", "body": body, "more_body": False}
+
+    async def send(event: Event) -> None:
+        sent.append(event)
+
+    scope = {
+        "method": method,
+        "path": path,
+        "raw_path": path.encode(),
+        "query_string": b"api-version=7.6",
+        "headers": [(name.encode(), value.encode()) for name, value in headers.items()],
+        "extensions": {},
+        "client": None,
+    }
+    await app(scope, receive, send)
+    return sent
+
+
+def _interceptor() -> Interceptor:
+    return Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
+
+
+async def _grpc_status(node: CoreNode, method: str, message: bytes, token: str) -> bytes:
+    unused: Any = None
+    methods = {
+        **methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], KvService(node.core.handle, unused, unused)),
+        **methods_of(logical_pb2.DESCRIPTOR.services_by_name["LogicalService"], LogicalService(node.core.handle)),
+    }
+    gateway = GrpcGateway(_interceptor(), methods)
+    sent = await _respond(gateway, f"/holdfast.v1.{method}", frame(message), {"x-holdfast-token": token})
+    return dict(header for event in sent for header in event.get("headers", ()))[b"grpc-status"]
+
+
+@large_bodies
+@invalid_tokens
+async def test_every_gateway_checks_the_token_before_it_parses(body: bytes, token: str) -> None:
+    node, malformed = await CoreNode().bootstrap(), body + b"!"
+    put = kv_pb2.PutRequest(path="a", data=malformed).SerializeToString()
+    execute = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_WRITE, path="secret/data/a", data=malformed)
+    azure = AzureGateway(_interceptor(), node.core.handle, AzurePlaces())
+
+    async def statuses(token: str) -> list[object]:
+        headers = {"host": "vault.example.com", "authorization": f"Bearer {token}"}
+        return [
+            (await told(node.core.handle, "POST", "secret/data/a", malformed, token=token))[0],
+            await _grpc_status(node, "KvService/Put", put, token),
+            await _grpc_status(node, "LogicalService/Execute", execute.SerializeToString(), token),
+            (await _respond(azure, "/secrets/a", malformed, headers, "PUT"))[0]["status"],
+        ]
+
+    assert await statuses(token) == [403, b"16", b"16", 401]
+    assert await statuses(node.token) == [400, b"3", b"3", 400]
+
+
+@large_bodies
+async def test_a_large_secret_is_stored_and_read_with_its_exact_spelling(body: bytes) -> None:
+    node = await CoreNode(audit=AuditBroker([Lines()])).bootstrap()
+    assert (await told(node.core.handle, "POST", "secret/data/a", body, token=node.token))[0] == 200
+    assert body[1:-1] in (await answered(node.core.handle, "GET", "secret/data/a", token=node.token))[1]
+
+
+@large_bodies
+async def test_a_login_takes_no_large_body(body: bytes) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
+    status, response = await told(node.core.handle, "POST", "auth/userpass/login/a", body, token="")
+    assert status == 400
+    assert "without a valid token" in response["errors"][0]
+
+
+async def test_the_login_form_of_azure_is_limited() -> None:
+    azure = AzureGateway(_interceptor(), (await CoreNode().bootstrap()).core.handle, AzurePlaces())
+    sent = await _respond(azure, "/adfs/oauth2/token", b"a=" + b"%" * UNAUTHENTICATED_BYTES_MAX, {"host": "vault"})
+    assert sent[0]["status"] == 400
+    assert b"the form is larger" in sent[1]["body"]
+
+
+async def test_a_grpc_message_with_a_list_of_messages_is_limited_before_it_is_decoded() -> None:
+    node = await CoreNode().bootstrap()
+    assert await _grpc_status(node, "KvService/BatchGet", b"\xff" * (LIST_MESSAGE_BYTES_MAX + 1), "") == b"8"
+
+
+@large_bodies
+@invalid_tokens
+async def test_a_follower_rejects_and_audits_without_forwarding(body: bytes, token: str) -> None:
+    device, consensus = Lines(), LocalConsensus()
+    node = await CoreNode(consensus, audit=AuditBroker([device])).bootstrap()
+    consensus.set_role(Role.FOLLOWER, leader_id="node-2")
+    assert (await told(node.core.handle, "POST", "secret/data/a", body, token=token))[0] == 403
+    assert node.forwarder.forwarded == []
+    entries = [json.loads(line) for line in device.lines]
+    assert [(entry["type"], entry["request"]["path"], entry["error"]) for entry in entries] == [
+        (kind, "secret/data/a", "UNAUTHENTICATED") for kind in ("request", "response")
+    ]
+
+
+async def test_a_large_request_counts_once_against_a_rate_limit_whether_accepted_or_rejected() -> None:
+    node = await CoreNode(rate_limiter=RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))).bootstrap()
+    await node.ask("update", "sys/quotas/rate-limit/three", {"path": "secret/", "rate": 3})
+    tokens = (node.token, "", node.token, "")
+    statuses = [(await told(node.core.handle, "POST", "secret/data/a", MANY_VALUES, token=one))[0] for one in tokens]
+    assert statuses == [200, 403, 200, 429]
+
+
+@pytest.mark.parametrize(
+    "data", [{"a" * 200_000: 1}, {"a": [0] * 4000}, {"password": "p" * 200_000}], ids=["name", "values", "clear value"]
+)
+@pytest.mark.parametrize("path", ["secret/data/a", "auth/userpass/login/a"])
+async def test_the_audit_entries_of_an_unauthenticated_request_are_small(path: str, data: dict[str, Any]) -> None:
+    device = Lines()
+    node = await CoreNode(audit=AuditBroker([device])).bootstrap()
+    config = {"audit_non_hmac_request_keys": ["password", "a"]}
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass", "config": config})
+    await node.ask("update", "sys/auth/userpass/tune", config)
+    device.lines.clear()
+    status, _ = await told(node.core.handle, "POST", path, json.dumps(data).encode(), token="")
+    assert status in (400, 403)
+    assert [len(line) < 2000 for line in device.lines] == [True, True]
+
+
+async def test_long_names_are_one_hash_in_the_audit_entries_of_an_authenticated_request() -> None:
+    device = Lines()
+    node = await CoreNode(audit=AuditBroker([device])).bootstrap()
+    await node.ask("update", "secret/data/a", {"data": {"a" * 1_000_000: 1}})
+    await node.ask("read", "secret/data/a")
+    assert [len(line) < 2000 for line in device.lines] == [True] * 4
+
+
+async def test_a_batch_yields_by_time_and_not_by_count(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock_s, order = 0.0, list[str]()
+    monkeypatch.setattr("holdfast.core.plugin.batches.time.perf_counter", lambda: clock_s)
+
+    async def serve(_: object) -> dict[str, Any]:
+        nonlocal clock_s
+        clock_s += 0.01
+        order.append("item")
+        asyncio.get_running_loop().call_soon(order.append, "other work")
+        return {}
+
+    await batches.answer({"batch_input": [{}] * 3}, {}, serve)
+    assert order == ["item", "other work"] * 3
