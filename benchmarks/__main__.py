@@ -14,6 +14,7 @@ from holdfast.benchmarks.requests import requests
 from holdfast.benchmarks.results import results
 from holdfast.benchmarks.run import run
 from holdfast.benchmarks.scale import scale
+from holdfast.benchmarks.stalls import stalls
 
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"]})
@@ -26,6 +27,7 @@ def main() -> None:
       holdfast-bench run get put --server holdfast --server holdfast@4d218e3
       holdfast-bench scale --secrets 100000
       holdfast-bench requests
+      holdfast-bench stalls
       holdfast-bench consensus --format=json
       holdfast-bench replication --secrets 100000
     """
@@ -39,6 +41,7 @@ main.add_command(requests)
 main.add_command(consensus)
 main.add_command(overload)
 main.add_command(replication)
+main.add_command(stalls)
 
 if __name__ == "__main__":
     main()

@@ -10,7 +10,12 @@ from pathlib import Path
 
 def cpu_s(pids: Iterable[int]) -> float:
     """The CPU time that these processes and their children have used so far, in seconds, ended threads included."""
-    return sum(time.clock_gettime(_clock(pid)) for pid in family(pids))
+    return sum(map(own_cpu_s, family(pids)))
+
+
+def own_cpu_s(pid: int) -> float:
+    """The same for one process, without its children."""
+    return time.clock_gettime(_clock(pid))
 
 
 def threads_s(pids: Iterable[int]) -> dict[int, float]:

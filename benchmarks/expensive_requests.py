@@ -1,0 +1,118 @@
+"""The most expensive single requests that we know, each as large as its documented limit allows (docs/limits.md)."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from holdfast.proto.v1 import kv_pb2
+
+KIB = 1024
+MIB = 1024 * KIB
+
+_SECRET = "/v1/secret/data/stalls"  # noqa: S105  (a path)
+_LOGIN = "/v1/auth/userpass/login/nobody"
+_KV = "/holdfast.v1.KvService"
+_FORM = {"Content-Type": "application/x-www-form-urlencoded"}
+
+
+@dataclass(frozen=True)
+class ExpensiveRequest:
+    """method: of HTTP, or "gRPC" for a unary call whose message is `body`."""
+
+    name: str
+    method: str
+    path: str
+    body: bytes = field(default=b"", repr=False)
+    token: str = field(default="", repr=False)
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+def _fill(head: bytes, items: Iterable[bytes], tail: bytes, size: int) -> bytes:
+    """As many of the items, separated by commas, as fit into `size` bytes."""
+    parts, room = [], size - len(head) - len(tail)
+    for item in items:
+        if (room := room - len(item) - 1) < 0:
+            break
+        parts.append(item)
+    return head + b",".join(parts) + tail
+
+
+def _secrets() -> Mapping[str, bytes]:
+    """Bodies that write a secret of 1 MiB, by what it holds."""
+
+    def array(items: Iterable[bytes]) -> bytes:
+        return _fill(b'{"data":{"a":[', items, b"]}}", MIB)
+
+    return {
+        "text": array([b'"%b"' % (b"x" * (MIB - 100))]),
+        "numbers": array(itertools.chain([b"1.10", b'"\\ud83d\\ude00"'], itertools.repeat(b"0"))),
+        "spelled numbers": array(itertools.chain([b"1e+16"], itertools.repeat(b"1e1"))),
+        "nested arrays": array(itertools.repeat(b"[" * 90 + b"]" * 90)),
+        "names": _fill(b'{"data":{', (b'"%x":0' % number for number in itertools.count()), b"}}", MIB),
+    }
+
+
+def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
+    """Requests without a token. They need no prepared cluster; logins reach further where `userpass` is enabled."""
+    numbers = _secrets()["numbers"]
+    most_values = _fill(b'{"a":[', itertools.repeat(b"1e1", 4000), b'],"b":"%b"}' % (b"\\ud83d\\ude00" * 20_000), MIB)
+    longest_integers = _fill(b'{"a":[', itertools.repeat(b"9" * 4300), b"]}", 256 * KIB)
+    percent_signs = b"a=%" + b"%41" * (85 * KIB)
+    azure = {"Authorization": "Bearer unknown"}
+    aws = {"X-Amz-Target": "secretsmanager.PutSecretValue"}
+    yield ExpensiveRequest("Vault: 1 MiB of numbers", "POST", _SECRET, numbers)
+    yield ExpensiveRequest("Vault: 4,000 values in 256 KiB", "POST", _SECRET, most_values)
+    yield ExpensiveRequest("Vault: 256 KiB of long integers", "POST", _SECRET, longest_integers)
+    yield ExpensiveRequest("Vault: login with 4,000 values in 256 KiB", "POST", _LOGIN, most_values)
+    yield ExpensiveRequest("Vault: form of 256 KiB", "POST", _LOGIN, percent_signs, headers=_FORM)
+    yield ExpensiveRequest("Vault: OCSP path of 30 KiB", "GET", "/v1/pki/" + "/ocsp" * 6000 + "/!")
+    yield ExpensiveRequest("Azure: login form of 256 KiB", "POST", "/adfs/oauth2/token", percent_signs, headers=_FORM)
+    yield ExpensiveRequest("Azure: 1 MiB of numbers", "PUT", "/secrets/a?api-version=7.6", numbers, headers=azure)
+    yield ExpensiveRequest("AWS: 2 MiB, unsigned", "POST", "/", numbers * 2, headers=aws)
+    put = kv_pb2.PutRequest(path="stalls", data=numbers).SerializeToString()
+    batch = kv_pb2.BatchGetRequest(requests=[kv_pb2.GetRequest()]).SerializeToString()
+    watch = kv_pb2.WatchRequest(paths=[""]).SerializeToString()
+    yield ExpensiveRequest("gRPC: 1 MiB of numbers", "gRPC", f"{_KV}/Put", put)
+    yield ExpensiveRequest("gRPC: batch of 131,072 reads", "gRPC", f"{_KV}/BatchGet", batch * (128 * KIB))
+    yield ExpensiveRequest("gRPC: watch of 1,048,576 paths", "gRPC", f"{_KV}/Watch", watch * MIB)
+
+
+def authenticated_requests(
+    token: str, write: Callable[[str, Mapping[str, Any] | bytes], Mapping[str, Any]]
+) -> Iterator[ExpensiveRequest]:
+    """Requests with a root token. write: sends a write to a path below /v1/, to prepare what they use."""
+
+    def post(name: str, path: str, data: Mapping[str, Any]) -> ExpensiveRequest:
+        return ExpensiveRequest(name, "POST", f"/v1/{path}", json.dumps(data).encode(), token)
+
+    write("sys/auth/userpass", {"type": "userpass"})
+    for engine in ("transit", "database"):
+        write(f"sys/mounts/{engine}", {"type": engine})
+    for number, (kind, body) in enumerate(_secrets().items()):
+        write(f"secret/data/stalls{number}", body)
+        yield ExpensiveRequest(f"Vault: write 1 MiB of {kind}", "POST", _SECRET, body, token)
+        yield ExpensiveRequest(f"Vault: read 1 MiB of {kind}", "GET", f"{_SECRET}{number}", b"", token)
+    put = kv_pb2.PutRequest(path="stalls", data=_secrets()["numbers"]).SerializeToString()
+    yield ExpensiveRequest("gRPC: write 1 MiB of numbers", "gRPC", f"{_KV}/Put", put, token)
+
+    write("transit/keys/signing", {"type": "ecdsa-p384"})
+    write("transit/keys/encryption", {})
+    signed = {"input": "MA==", "signature": write("transit/sign/signing", {"input": "MA=="})["signature"]}
+    plaintext = {"plaintext": base64.b64encode(bytes(48)).decode()}
+    yield post("transit: verify 1,000 P-384 signatures", "transit/verify/signing", {"batch_input": [signed] * 1000})
+    yield post("transit: encrypt 10,000 items", "transit/encrypt/encryption", {"batch_input": [plaintext] * 10_000})
+
+    policy = "".join(f'path "secret/{number}/*" {{capabilities=["read"]}}\n' for number in range(5500))
+    yield post("policy: 256 KiB of rules", "sys/policies/acl/stalls", {"policy": policy})
+    database = {
+        "plugin_name": "postgresql-database-plugin",
+        "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/unused",
+        "verify_connection": False,
+        "username_template": '{{"!"' + ' | replace "!" "!!!!!!!!!!"' * 7 + "}}",
+    }
+    yield post("database: exponential username_template", "database/config/stalls", database)
