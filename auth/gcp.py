@@ -37,6 +37,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.names import scan
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REFUSED = "the token is not one of an account or instance that this role takes, or it has ended"
@@ -273,7 +274,7 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
         raise InvalidArgument("credentials are missing: send them whenever compute changes", field="credentials")
     aliases = {name: ctx.data[name] or "role_id" for name in ("iam_alias", "gce_alias")}
     view.delete("google")
-    for name in await view.list("accounts", limit=1000):
+    async for name in scan(view, "accounts"):
         view.delete(f"accounts/{name}")
     return Config(
         api=places["api"], compute=places.get("compute", ""), credentials=credentials, iam_alias=aliases["iam_alias"],

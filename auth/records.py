@@ -18,7 +18,7 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
-from holdfast.core.plugin.names import LIST, NAMES_MAX, names_in
+from holdfast.core.plugin.names import PAGING, all_names, names_in
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -65,7 +65,7 @@ class Records(ABC, Generic[T]):
 
     def paths(self) -> Sequence[PathSpec]:
         """See Engine."""
-        listing = OperationSpec(self._list, f"List the {self._many}.", LIST)
+        listing = OperationSpec(self._list, f"List the {self._many}.", PAGING)
         operations = {
             Operation.READ: OperationSpec(self._read, f"Read the {self._one}, without what is secret."),
             Operation.UPDATE: OperationSpec(
@@ -94,8 +94,10 @@ class Records(ABC, Generic[T]):
         except InvalidArgument:
             return None
 
-    async def names(self, view: StorageView, limit: int = NAMES_MAX) -> Sequence[str]:
-        """Those that there are, in alphabetical order."""
+    async def names(self, view: StorageView, limit: int | None = None) -> Sequence[str]:
+        """The names in alphabetical order: all of them, or an arbitrary `limit`."""
+        if limit is None:
+            return await all_names(view, self.folder)
         return sorted(await view.list(self.folder, limit=limit))
 
     async def known(self, ctx: HandlerContext, view: StorageView) -> T:

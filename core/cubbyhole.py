@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.names import all_names
 from holdfast.core.scope import Scope
 from holdfast.proto import json_codec
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -72,7 +73,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
-    names = sorted(await view.list(ctx.fields["path"]))
+    names = await all_names(view, ctx.fields["path"])
     if not names:
         raise NotFound("the token keeps nothing below this path")
     return Response(data={"keys": names})

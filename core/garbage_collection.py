@@ -15,6 +15,7 @@ from holdfast.core.leases.revocation_jobs import end_mount
 from holdfast.core.making_way import make_way
 from holdfast.core.mounts import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.plugin.names import all_names
 from holdfast.core.scope import LOCAL_NAMESPACES, Scope
 from holdfast.storage.transaction import Transaction
 
@@ -123,7 +124,7 @@ class GarbageCollector:
 
 
 async def _names(txn: Transaction, path: str) -> list[str]:
-    return [name.removesuffix("/") for name in await txn.list(path)]
+    return [name.removesuffix("/") for name in await all_names(txn, path)]
 
 
 async def _mounts_below(txn: Transaction, prefix: str) -> list[str]:

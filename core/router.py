@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.mounts import AUTH_PREFIX, NO_ROUTE, Kind, Mount, MountTable
+from holdfast.core.pagination import with_paging
 from holdfast.core.paths import Pattern, split
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.contract import Action
@@ -279,7 +280,7 @@ _Patterns = Sequence[tuple[Pattern, PathSpec]]
 
 
 def _compile(engine: Engine, *, system: bool = False) -> _Patterns:
-    patterns = [(Pattern.compile(spec.pattern), spec) for spec in engine.paths()]
+    patterns = [(Pattern.compile(spec.pattern), with_paging(spec)) for spec in engine.paths()]
     if not system and any(
         spec.tree or spec.own or spec.every_token or any(operation.action for operation in spec.operations.values())
         for _, spec in patterns

@@ -22,7 +22,7 @@ from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
 from holdfast.core.plugin import LoginRefused
 from holdfast.core.postprocess import Postprocessor
-from holdfast.core.request import Response
+from holdfast.core.request import Operation, Response
 from holdfast.core.tokens import Known
 from holdfast.proto.errors import (
     Fatal,
@@ -209,7 +209,13 @@ class Writes:
 
 def run(txn: Transaction, admitted: Admitted) -> Awaitable[Response]:
     """Have the handler answer a request that is allowed."""
-    return admitted.route.spec.handler(admitted.context, view_of(txn, admitted.route))
+    spec = admitted.route.spec
+    response = spec.handler(admitted.context, view_of(txn, admitted.route))
+    if admitted.context.operation is Operation.LIST and not (spec.writes or spec.reads):
+        # A list is not a snapshot. Otherwise a long one would start over whenever one of its records changed, and a
+        # wrapped one would have every record as a precondition. What authorized the request is still checked.
+        return txn.unchecked(response)
+    return response
 
 
 async def _use(txn: Transaction, known: Known) -> None:

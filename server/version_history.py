@@ -10,6 +10,7 @@ import msgspec
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.router import Paths, SystemMount
 from holdfast.storage.barrier import Barrier
@@ -17,7 +18,6 @@ from holdfast.storage.transaction import Transaction
 
 PREFIX = "local/versions"
 REST_S = 60.0
-VERSIONS_MAX = 1000
 _TIMEOUT_S = 10.0
 
 
@@ -49,7 +49,7 @@ class VersionHistory:
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     since = {}
-    for version in await view.list("", limit=VERSIONS_MAX):
+    async for version in scan(view, ""):
         if record := await view.get(version):
             since[version] = float(msgspec.msgpack.decode(record))
     keys, versions, before = sorted(since, key=since.__getitem__), {}, None

@@ -164,6 +164,15 @@ class Transaction:
         self._looked_at |= self._read.keys() - before
         return found
 
+    async def unchecked(self, reading: Awaitable[T]) -> T:
+        """Await work whose reads, if it succeeds, are neither preconditions nor checked by `unchanged`. If it fails
+        they still count, so that an error caused by a concurrent write leads to another attempt."""
+        read, relied_on = dict(self._read), len(self._relied_on)
+        result = await reading
+        self._read = read
+        del self._relied_on[relied_on:]
+        return result
+
     def keep(self, name: Hashable, value: Any) -> None:
         """Keep what was worked out of all that was read here so far, for `kept` to find until some of that changes. Not
         if some of it was read by itself, and so is not watched, unless it is looked at again each time (`look`)."""

@@ -30,10 +30,9 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.forms import Metadata, Networks, inside
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
-
-ACCESSORS_LISTED_MAX = 10_000
 
 _SECRET_ID_BYTES_MAX = 512
 
@@ -163,8 +162,7 @@ def _check_within(asked: Sequence[str], bounds: Sequence[str], name: str, of_rol
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     role = await known_role(ctx, view)
-    names = await view.list(f"secret/{role.uuid}/id", limit=ACCESSORS_LISTED_MAX)
-    found = [await load_secret_id(view, role, name) for name in names]
+    found = [await load_secret_id(view, role, name) async for name in scan(view, f"secret/{role.uuid}/id")]
     accessors = sorted(secret.accessor for secret in found if secret is not None)
     if not accessors:
         raise NotFound("the role has no secret ids")

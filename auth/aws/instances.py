@@ -16,7 +16,7 @@ import msgspec
 from holdfast.auth.aws.documents import Document
 from holdfast.auth.refusals import Refused
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Redacted, Response, StorageView
-from holdfast.core.plugin.names import LIST, names_in
+from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.times import rfc3339
@@ -44,7 +44,7 @@ def paths() -> Sequence[PathSpec]:
     return (
         PathSpec(
             "identity-accesslist",
-            {Operation.LIST: OperationSpec(_list, "List the instances that have logged in.", LIST)},
+            {Operation.LIST: OperationSpec(_list, "List the instances that have logged in.", PAGING)},
             "Instances that have logged in.",
         ),
         PathSpec(

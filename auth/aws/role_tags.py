@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -168,7 +169,7 @@ def _given(ctx: HandlerContext) -> str:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    found = [await find(view, f"denied/{name}", Denied) for name in await view.list("denied", limit=DENIED_MAX)]
+    found = [await find(view, f"denied/{name}", Denied) async for name in scan(view, "denied")]
     if not found:
         raise NotFound("there are none")
     return Response(data={"keys": sorted(denied.tag for denied in found if denied is not None)})

@@ -20,12 +20,13 @@ differ in case only cannot stand beside one another.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import TypeVar
 from uuid import UUID
 
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.names import all_names, scan
 from holdfast.proto.errors import AlreadyExists, Corruption
 
 N = TypeVar("N", Entity, Group)
@@ -120,7 +121,7 @@ class Directory:
     async def hand_on_factors(self, from_id: str, to_id: str = "") -> None:
         """Give the second factors of an entity that goes to another, but for methods that the other has one of; without
         one they go, too."""
-        for method in await self._view.list(f"factor/{from_id}"):
+        for method in await all_names(self._view, f"factor/{from_id}"):
             path, other = f"factor/{from_id}/{method}", f"factor/{to_id}/{method}"
             record = await self._view.get(path)
             if record is not None:
@@ -194,6 +195,10 @@ class Directory:
         """The ids of up to `limit` entities in a group; what is committed, and no precondition."""
         return await self._view.list(f"member/{group_id}", limit=limit)
 
+    async def all_members(self, group_id: str) -> list[str]:
+        """The sorted ids of all entities in a group; committed state, and no precondition."""
+        return await all_names(self._view, f"member/{group_id}")
+
     def drop_members(self, group_id: str, entity_ids: Sequence[str]) -> None:
         """Remove records of a group's members."""
         for entity_id in entity_ids:
@@ -201,9 +206,9 @@ class Directory:
 
     # --- pages
 
-    async def page(self, kind: str, *, after: str, limit: int) -> Sequence[str]:
-        """Names directly below one of the parts above."""
-        return await self._view.list(kind, after=after, limit=limit)
+    def scan(self, kind: str, after: str) -> AsyncGenerator[str, None]:
+        """Yield the names directly below one of the parts above, in storage order."""
+        return scan(self._view, kind, after)
 
     async def named_by(self, kind: str, key: str) -> str:
         """What an index leads to."""

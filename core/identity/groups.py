@@ -18,9 +18,6 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
-SHOWN_MAX = 10_000
-"""How many members of a group are shown."""
-
 _MEMBERS: Mapping[str, Field] = {
     "type": Text('"internal", or "external" for one that logins fill.', choices=tuple(GroupType)),
     "metadata": fields.Notes("Strings by name, for people and for policy templates."),
@@ -92,8 +89,6 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def shown(group: Group, groups: Directory, table: MountTable) -> Response:
     """A group as Vault shows it."""
-    members = await groups.members(group.id, limit=SHOWN_MAX)
-    more = (f"the group has over {SHOWN_MAX} members, of which as many are shown",) if len(members) >= SHOWN_MAX else ()
     return Response(
         data={
             "id": group.id,
@@ -101,14 +96,13 @@ async def shown(group: Group, groups: Directory, table: MountTable) -> Response:
             "type": group.type.value,
             "metadata": group.metadata or None,
             "policies": list(group.policies),
-            "member_entity_ids": sorted(members),
+            "member_entity_ids": await groups.all_members(group.id),
             "member_group_ids": list(group.members) or None,
             "parent_group_ids": list(group.parents) or None,
             "alias": {} if group.alias is None else fields.alias_shown(group.alias, group.id, table),
             "creation_time": rfc3339(group.created),
             "last_update_time": rfc3339(group.updated),
         },
-        warnings=more,
     )
 
 

@@ -20,7 +20,6 @@ from holdfast.core.leases.revocation import taken_back
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.token_prefix_revocation import revoke_tokens
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pagination import PAGING, more
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -36,6 +35,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.names import PAGING, paced, scan, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.router import Paths, SystemMount
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -59,7 +59,7 @@ _LATER: Mapping[str, Field] = {
 _TYPE: Mapping[str, Field] = {
     "type": Text(help="Which leases: irrevocable, or all.", choices=("irrevocable", "all")),
     "include_child_namespaces": Boolean(help="Those of the namespaces below, too."),
-    "limit": Integer(help="How many are listed.", minimum=1, maximum=10_000),
+    "limit": Integer(help="The maximum number of leases. Without it, the list is complete.", minimum=1, maximum=10_000),
 }
 
 
@@ -251,11 +251,11 @@ async def _lookup(ctx: HandlerContext, tree: StorageView) -> Response:
 async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
     _, view = _whole(tree)
     prefix = _prefix(ctx)
-    names = await view.list(f"entry/{prefix}" if prefix else "entry", after=ctx.data["after"], limit=ctx.data["limit"])
-    if not names and not ctx.data["after"]:
+    page = await select_page(ctx, lambda after: scan(view, f"entry/{prefix}" if prefix else "entry", after))
+    if not page.keys and not ctx.data["after"]:
         raise NotFound("there are no leases below this path")
-    last = names[-1] if names else ""
-    return Response(data={"keys": sorted(names)}, warnings=more(ctx, last=last, count=len(names)))
+    complete = ctx.data["limit"] is None and not ctx.data["after"]
+    return Response(data={"keys": sorted(page.keys) if complete else page.keys}, warnings=page.warnings)
 
 
 async def _tidy(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -287,7 +287,7 @@ async def _list_all(ctx: HandlerContext, tree: StorageView) -> Response:
         raise InvalidArgument(
             "only irrevocable leases are listed here: list others at sys/leases/lookup/", field="type"
         )
-    found = (await _irrevocable(ctx, _whole(tree)[1]))[: ctx.data["limit"] or 1000]
+    found = (await _irrevocable(ctx, _whole(tree)[1]))[: ctx.data["limit"]]
     leases = [
         {
             "lease_id": _shown_id(ctx, entry),
@@ -303,7 +303,7 @@ async def _list_all(ctx: HandlerContext, tree: StorageView) -> Response:
 
 async def _irrevocable(ctx: HandlerContext, view: StorageView) -> list[LeaseEntry]:
     found = []
-    for ref in await _all(view, "irrevocable"):
+    async for ref in paced(await _all(view, "irrevocable")):
         name = await view.get(f"irrevocable/{ref}")
         entry = None if name is None else await store.load(view, name.decode())
         if entry is not None and _within(ctx, entry):

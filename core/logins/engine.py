@@ -8,10 +8,8 @@ from typing import Any
 
 from holdfast.core.logins.lockout import load, lock_path, lockout_prefix
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.names import scan
 from holdfast.core.router import SystemMount
-
-LISTED_MAX = 10_000
-"""How many locks one answer shows."""
 
 
 def lockout_mounts() -> Sequence[SystemMount]:
@@ -43,7 +41,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     wanted = ctx.data["mount_accessor"]
     mounts: list[dict[str, Any]] = []
     total = 0
-    for folder in await view.list("locks", limit=1000):
+    async for folder in scan(view, "locks"):
         accessor = folder.removesuffix("/")
         if wanted and accessor != wanted:
             continue
@@ -56,7 +54,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _locked(view: StorageView, accessor: str, now: datetime) -> AsyncIterator[str]:
-    for name in await view.list(f"locks/{accessor}", limit=LISTED_MAX):
+    async for name in scan(view, f"locks/{accessor}"):
         lock = await load(view, f"locks/{accessor}/{name}")
         if lock is not None and not lock.ended(now):
             yield lock.alias

@@ -156,6 +156,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     longest_ttl_s: how long tokens and leases may live where their mount does not say, in seconds.
     mount_ttl_s, mount_max_ttl_s: how long what the mount gives lives by default and at most, in seconds; 0 where it
         does not say.
+    sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
     """
 
     operation: Operation
@@ -179,6 +180,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     longest_ttl_s: int = LONGEST_TTL_S
     mount_ttl_s: int = 0
     mount_max_ttl_s: int = 0
+    sorted_lists: bool = False
 
     def __repr__(self) -> str:
         return f"<HandlerContext {self.operation}>"

@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
-from holdfast.core.plugin.names import LIST, names_in
+from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -57,7 +57,7 @@ class Folder(Generic[R]):
         if patch is not None:
             operations[Operation.PATCH] = patch
         if self._tree:
-            operations[Operation.LIST] = OperationSpec(self.names, "List them.", LIST)
+            operations[Operation.LIST] = OperationSpec(self.names, "List them.", PAGING)
             return (PathSpec(f"{self.path}/{{{self._capture}...}}", operations, about, captures=self.captures),)
         return (
             self.list_path(self.path, several),
@@ -66,7 +66,7 @@ class Folder(Generic[R]):
 
     def list_path(self, path: str, several: str) -> PathSpec:
         """A path that lists them."""
-        return PathSpec(path, {Operation.LIST: OperationSpec(self.names, "List them.", LIST)}, several)
+        return PathSpec(path, {Operation.LIST: OperationSpec(self.names, "List them.", PAGING)}, several)
 
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Their names."""

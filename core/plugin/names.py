@@ -1,31 +1,129 @@
-"""Listing what an engine keeps in one folder: all names at once, as Vault's clients expect it, or page after page."""
+"""Listing: the complete list when a request has no `limit`, otherwise one page of it.
+
+Storage returns names in the order of their ciphertext, a page at a time. `scan` and `all_names` hide those pages, and
+`select_page` applies a request's `after` and `limit`. All of them yield to the event loop as they go.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+import heapq
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import TypeVar
 
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.fields import Field, Integer
 from holdfast.core.plugin.forms import After
 from holdfast.proto.errors import NotFound
 
+T = TypeVar("T")
+
 NAMES_MAX = 10_000
-"""How many one answer holds."""
+"""The largest `limit`."""
+
+BATCH = 100
+"""How many names are read, or processed, in one turn of the event loop."""
+
+_SORT_RUN = 5000
+"""How many names are sorted in one turn of the event loop."""
+
+PAGING: Mapping[str, Field] = {
+    "after": After("The last key of the previous page."),
+    "limit": Integer("The maximum number of keys. Without it, the list is complete.", minimum=1, maximum=NAMES_MAX),
+}
+"""The parameters of a LIST operation."""
 
 LIST: Mapping[str, Field] = {
-    "after": After(),
-    "limit": Integer("How many names at most.", minimum=1, maximum=NAMES_MAX, default=NAMES_MAX),
+    **PAGING,
+    "limit": Integer("The maximum number of keys.", minimum=1, maximum=NAMES_MAX, default=NAMES_MAX),
 }
-"""The members of such a LIST."""
+"""Deprecated: use PAGING. For released plug-ins, which rely on `limit` always being a number."""
+
+Source = Callable[[str], AsyncGenerator[str, None]]
+"""Yields the keys of a list in storage order, starting after the given key ("" for the beginning)."""
+
+
+@dataclass(frozen=True)
+class Page:
+    """The keys that a request selects. more: whether other keys follow; the last key is then the next `after`."""
+
+    keys: list[str]
+    more: bool = False
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings of the response. Released clients parse this text."""
+        return (f'there may be more: go on with after="{self.keys[-1]}"',) if self.more else ()
+
+
+async def scan(view: StorageView, folder: str, after: str = "") -> AsyncGenerator[str, None]:
+    """Yield every name directly below a folder, in storage order. A name that exists throughout is yielded once."""
+    while True:
+        names = await view.list(folder, after=after, limit=BATCH)
+        for name in names:
+            yield name
+        if len(names) < BATCH:
+            return
+        after = names[-1]
+        await asyncio.sleep(0)
+
+
+async def all_names(view: StorageView, folder: str) -> list[str]:
+    """Return every name directly below a folder, in alphabetical order."""
+    return await _sort(scan(view, folder))
+
+
+async def paced(items: Iterable[T]) -> AsyncGenerator[T, None]:
+    """Yield the items, and let the event loop run between batches: for loops that read a record per key."""
+    for count, item in enumerate(items, 1):
+        yield item
+        if count % BATCH == 0:
+            await asyncio.sleep(0)
+
+
+async def select_page(ctx: HandlerContext, source: Source) -> Page:
+    """Apply the request's `after` and `limit`: in alphabetical order if `ctx.sorted_lists`, otherwise in storage order.
+
+    An alphabetical page costs a scan of the whole source."""
+    after, limit = ctx.data["after"] or "", ctx.data["limit"]
+    if not ctx.sorted_lists:
+        return await read_page(source(after), limit)
+    keys = await _sort(key async for key in source("") if key > after)
+    return Page(keys) if limit is None else Page(keys[:limit], more=len(keys) > limit)
+
+
+async def read_page(keys: AsyncGenerator[str, None], limit: int | None) -> Page:
+    """Read up to `limit` keys, or all of them. "a" and "a/" share a position in storage, so they share a page."""
+    page: list[str] = []
+    async with aclosing(keys):
+        async for key in keys:
+            if limit is not None and len(page) >= limit and key != f"{page[-1]}/":
+                return Page(page, more=True)
+            page.append(key)
+    return Page(page)
 
 
 async def names_in(ctx: HandlerContext, view: StorageView, folder: str) -> tuple[list[str], tuple[str, ...]]:
-    """The names, and the answer's warnings. In alphabetical order where these are all that there are. Raises NotFound
-    for none."""
-    limit = ctx.data["limit"]
-    names = list(await view.list(folder, after=ctx.data["after"], limit=limit))
-    if not names:
+    """Return the names in a folder that the request selects, and the response's warnings. A complete list is in
+    alphabetical order. Raises NotFound if there are no names."""
+    if ctx.data["limit"] is None and not ctx.data["after"]:
+        page = Page(await all_names(view, folder))
+    else:
+        page = await select_page(ctx, lambda after: scan(view, folder, after))
+    if not page.keys:
         raise NotFound("there are none")
-    if len(names) < limit:
-        return sorted(names), ()
-    return names, (f'there may be more: go on with after="{names[-1]}"',)
+    return page.keys, page.warnings
+
+
+async def _sort(keys: AsyncIterable[str]) -> list[str]:
+    """A merge sort, because one call of `sorted` would block the event loop for a second per million keys."""
+    runs: list[list[str]] = [[]]
+    async for key in keys:
+        if len(runs[-1]) == _SORT_RUN:
+            runs[-1].sort()
+            runs.append([])
+        runs[-1].append(key)
+    runs[-1].sort()
+    return runs[0] if len(runs) == 1 else [key async for key in paced(heapq.merge(*runs))]

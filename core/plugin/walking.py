@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import AsyncGenerator, Sequence
 
 from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.names import BATCH, read_page, scan
 
 PAGE = 1000
 
@@ -15,29 +17,29 @@ async def walk(view: StorageView, path: str, *, after: str = "", limit: int = PA
 
     A page costs what it returns and the depth of the tree, however much there is. What comes or goes between two pages
     may or may not be met; all else is met once."""
-    found: list[str] = []
-    await _walk(view, path.strip("/"), "", after, limit, found)
-    return found
+    return (await read_page(scan_tree(view, path, after), limit)).keys
 
 
-async def _walk(view: StorageView, base: str, below: str, after: str, limit: int, found: list[str]) -> None:
-    """after: relative to `below`; what comes before it, and itself, has been met."""
-    here = "/".join(part for part in (base, below) if part)
+async def scan_tree(view: StorageView, path: str, after: str = "") -> AsyncGenerator[str, None]:
+    """Yield the path of every record at any depth below `path`, in the order of `walk`, starting after `after`."""
+    count = 0
+    async for name in _descend(view, path.strip("/"), after):
+        yield name
+        count += 1
+        if count % BATCH == 0:  # `scan` never yields to the event loop in a tree of small folders
+            await asyncio.sleep(0)
+
+
+async def _descend(view: StorageView, folder: str, after: str) -> AsyncGenerator[str, None]:
+    prefix = f"{folder}/" if folder else ""
     head, _, rest = after.partition("/")
     if head:
-        # The page before ended at the record of this name, or at one below it; what is left below it comes first.
-        await _walk(view, base, f"{below}/{head}" if below else head, rest, limit, found)
-    cursor = head
-    while len(found) < limit:
-        names = await view.list(here, after=cursor, limit=PAGE)
-        for name in names:
-            if len(found) >= limit:
-                return
-            full = f"{below}/{name}" if below else name
-            if name.endswith("/"):
-                await _walk(view, base, full.removesuffix("/"), "", limit, found)
-            else:
-                found.append(full)
-        if len(names) < PAGE:
-            return
-        cursor = names[-1].removesuffix("/")
+        # The previous page ended at the record of this name, or below it: the rest of that subtree comes first.
+        async for below in _descend(view, prefix + head, rest):
+            yield f"{head}/{below}"
+    async for name in scan(view, folder, head):
+        if name.endswith("/"):
+            async for below in _descend(view, prefix + name.removesuffix("/"), ""):
+                yield name + below
+        else:
+            yield name

@@ -24,6 +24,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.names import all_names
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Granted
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
@@ -40,7 +41,7 @@ from holdfast.core.tokens import ROOT_POLICY, Known, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.proto.hcl import TEXT_BYTES_MAX, plain
-from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction
+from holdfast.storage.transaction import Transaction
 
 PATHS_MAX = 256
 """How many paths one request may ask the capabilities of."""
@@ -117,7 +118,7 @@ class _Policies:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    stored = await view.list("", limit=LIST_LIMIT_MAX)
+    stored = await all_names(view, "")
     names = sorted({*stored, DEFAULT_POLICY, ROOT_POLICY})
     return Response(data={"keys": names, "policies": names})
 

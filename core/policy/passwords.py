@@ -12,12 +12,13 @@ from typing import TypeVar
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.names import all_names
 from holdfast.core.policy.store import encode_policy, policy_name, policy_text
 from holdfast.core.router import SystemMount
 from holdfast.core.scope import Scope
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.proto.hcl import Body, Item, Misplaced, parse, plain, refuse
-from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction
+from holdfast.storage.transaction import Transaction
 
 LENGTH_MIN, LENGTH_MAX = 4, 100
 TEXT_BYTES_MAX = 16 * 1024
@@ -164,7 +165,7 @@ def password_mounts() -> Sequence[SystemMount]:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    return Response(data={"keys": sorted(await view.list("", limit=LIST_LIMIT_MAX))})
+    return Response(data={"keys": await all_names(view, "")})
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:

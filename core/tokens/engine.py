@@ -11,7 +11,6 @@ import msgspec
 from holdfast.core.identity import identity_prefix, refresh_groups
 from holdfast.core.logins.token_issue import bounds
 from holdfast.core.mounts import MOUNTS_NAME, Mount, MountTable
-from holdfast.core.pagination import PAGING, more
 from holdfast.core.plugin import (
     Duration,
     Engine,
@@ -27,6 +26,7 @@ from holdfast.core.plugin import (
     TokenType,
 )
 from holdfast.core.plugin.forms import After, common
+from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.scope import Scope
@@ -292,14 +292,11 @@ async def _revoke_orphan(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _accessors(ctx: HandlerContext, view: StorageView) -> Response:
-    """The accessors are kept in the entries: a page of entries is read for a page of accessors."""
-    after = ctx.data["after"]
-    hashes = await view.list("id", after=after, limit=ctx.data["limit"])
-    found = [entry.accessor for entry in [await store.entry_at(view, name) for name in hashes] if entry is not None]
-    if not found and not after:
+    """List in storage order on every protocol, as Vault does: sorting would read every token for each page."""
+    page = await read_page(store.accessors(view, ctx.data["after"]), ctx.data["limit"])
+    if not page.keys and not ctx.data["after"]:
         raise NotFound("there are no tokens")
-    last = hashes[-1] if hashes else ""
-    return Response(data={"keys": found}, warnings=more(ctx, last=last, count=len(hashes)))
+    return Response(data={"keys": page.keys}, warnings=page.warnings)
 
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:

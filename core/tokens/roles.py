@@ -21,13 +21,12 @@ from holdfast.core.plugin import (
     StorageView,
 )
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.token_params import TOKEN_FIELDS
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, smaller
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.decoding import FORMAT
-
-ROLES_MAX_LISTED = 10_000
 
 _OF_TOKENS = (
     "token_period",
@@ -142,10 +141,10 @@ def role_paths() -> tuple[PathSpec, ...]:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    names = await view.list("role", limit=ROLES_MAX_LISTED)
+    names = await all_names(view, "role")
     if not names:
         raise NotFound("there are no token roles")
-    return Response(data={"keys": sorted(names)})
+    return Response(data={"keys": names})
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:

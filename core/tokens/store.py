@@ -18,7 +18,7 @@ what is left of them is swept up later.
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Container
+from collections.abc import AsyncGenerator, Callable, Container
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
@@ -29,6 +29,7 @@ import msgspec
 from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.keyed_hash import KeyedHash
+from holdfast.core.plugin.names import scan
 from holdfast.core.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unauthenticated, Unavailable
@@ -250,6 +251,14 @@ async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:
     """The entry stored under a hash, ended or not."""
     record = await view.get(f"id/{token_hash}")
     return None if record is None else decode(record)
+
+
+async def accessors(view: StorageView, after: str) -> AsyncGenerator[str, None]:
+    """Yield the accessors that follow `after` in storage order. The token of `after` may have been revoked since."""
+    async for name in scan(view, "accessor", (await _hashes(view)).accessor(after) if after else ""):
+        token_hash = await view.get(f"accessor/{name}")
+        if token_hash is not None and (entry := await entry_at(view, token_hash.decode())) is not None:
+            yield entry.accessor
 
 
 async def use(view: StorageView, known: Known) -> None:

@@ -23,7 +23,7 @@ from holdfast.core.plugin import (
     static_roles,
 )
 from holdfast.core.plugin.acting import Deadline
-from holdfast.core.plugin.names import names_in
+from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.database.driver import QUOTED, filled, plain
@@ -87,7 +87,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Their names, and why the passwords of some cannot be changed."""
         names, warnings = await names_in(ctx, view, STATIC)
-        roles = {name: await find(view, STATIC, name, StaticRole) for name in names}
+        roles = {name: await find(view, STATIC, name, StaticRole) async for name in paced(names)}
         failing = {name: {"rotation_problem": role.problem} for name, role in roles.items() if role and role.tries}
         return Response(data={"keys": names, **({"key_info": failing} if failing else {})}, warnings=warnings)
 

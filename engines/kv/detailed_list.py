@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
+from functools import partial
 from typing import Any
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.names import paced, read_page, select_page
 from holdfast.engines.kv.accesses import last
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.listing import Lister
 from holdfast.engines.kv.records import secret_of
 from holdfast.engines.kv.rotation import shown_rotation
+from holdfast.engines.kv.secret import Secret
 
 SHOWN_MAX = 100
 LOOKED_AT_MAX = 1000
-"""How many secrets a page shows, and how many it looks at for them."""
+"""How many secrets a page in storage order returns, and how many it examines."""
 
 
 class DetailedLister(Lister):
@@ -24,26 +28,49 @@ class DetailedLister(Lister):
         return await (self._detailed(ctx, view) if ctx.data["details"] else super().__call__(ctx, view))
 
     async def _detailed(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A page with what is known of each secret, in `secrets`: of those that the caller may read, or whose metadata
-        unless it is `filtered`. The answer's `next` is where the next page begins: its `after`; "" after the last."""
-        limit = min(ctx.data["limit"] or SHOWN_MAX, SHOWN_MAX)
-        found: list[dict[str, Any]] = []
-        page = await self.page(ctx, view, ctx.data["after"], LOOKED_AT_MAX)
-        below = f"{ctx.fields['path'].removesuffix('/')}/".removeprefix("/")
-        for number, name in enumerate(page, 1):
-            if name.endswith("/"):
-                continue
-            secret = secret_of(await view.get(f"meta/{below}{name}"))
-            if secret is None or secret.gone(ctx.now):
-                continue
-            if ctx.data["deleted"] not in (None, secret.deleted is not None):
-                continue
-            described = not ctx.data["filtered"] and await ctx.allows(Operation.READ, f"metadata/{below}{name}")
-            if described or await self.may_see(ctx, name):
-                known = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
-                found.append({"name": name, **details_in_list(secret), **known})
-            if len(found) == limit and number < len(page):
-                break
+        """List the details of each secret, in `secrets`: those that the caller may read or, unless the list is
+        `filtered`, whose metadata the caller may read. `next` is the next page's `after`; "" after the last page."""
+        if ctx.sorted_lists or ctx.data["limit"] is None:
+            page = await select_page(ctx, partial(self._listed, ctx, view))
+            names, cursor = page.keys, page.keys[-1] if page.more else ""
         else:
-            name = page[-1] if len(page) >= LOOKED_AT_MAX else ""
-        return Response(data={"keys": [one["name"] for one in found], "secrets": found, "next": name})
+            names, cursor = await self._bounded_page(ctx, view)
+        secrets: list[dict[str, Any]] = []
+        async for name in paced(names):
+            if (secret := await _load(ctx, view, name)) is not None:
+                known = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
+                secrets.append({"name": name, **details_in_list(secret), **known})
+        return Response(data={"keys": [secret["name"] for secret in secrets], "secrets": secrets, "next": cursor})
+
+    async def _bounded_page(self, ctx: HandlerContext, view: StorageView) -> tuple[list[str], str]:
+        """Return a page in storage order and its cursor. The page may be short or empty, as those of AWS and Azure."""
+        limit = min(ctx.data["limit"], SHOWN_MAX)
+        candidates = await read_page(self.names(ctx, view, ctx.data["after"] or ""), LOOKED_AT_MAX)
+        names: list[str] = []
+        async for name in paced(candidates.keys):
+            if len(names) == limit:
+                return names, names[-1]
+            if await self._is_listed(ctx, view, name):
+                names.append(name)
+        return names, candidates.keys[-1] if candidates.more else ""
+
+    async def _listed(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
+        async for name in self.names(ctx, view, after):
+            if await self._is_listed(ctx, view, name):
+                yield name
+
+    async def _is_listed(self, ctx: HandlerContext, view: StorageView, name: str) -> bool:
+        secret = None if name.endswith("/") else await _load(ctx, view, name)
+        if secret is None or secret.gone(ctx.now) or ctx.data["deleted"] not in (None, secret.deleted is not None):
+            return False
+        if not ctx.data["filtered"] and await ctx.allows(Operation.READ, f"metadata/{_path(ctx, name)}"):
+            return True
+        return await self.may_see(ctx, name)
+
+
+def _path(ctx: HandlerContext, name: str) -> str:
+    return f"{ctx.fields['path'].removesuffix('/')}/{name}".removeprefix("/")
+
+
+async def _load(ctx: HandlerContext, view: StorageView, name: str) -> Secret | None:
+    return secret_of(await view.get(f"meta/{_path(ctx, name)}"))

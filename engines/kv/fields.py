@@ -179,7 +179,7 @@ WRITE: Mapping[str, Field] = {
 
 PAGE: Mapping[str, Field] = {
     "after": Text("The last name of the page before."),
-    "limit": Integer("How many names at most, up to 1,000.", minimum=1, maximum=LIST_LIMIT_MAX),
+    "limit": Integer("Names per page, up to 1,000. Without it, all names.", minimum=1, maximum=LIST_LIMIT_MAX),
     "recursive": Boolean("Whether to give the paths of all secrets at any depth.", default=False),
     "filtered": Boolean("Whether to leave out what the token may neither read nor list.", default=False),
     "more": Boolean("Whether to say, in `more`, if other names follow these.", default=False),

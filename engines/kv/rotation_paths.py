@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holdfast.core.plugin import Operation, OperationSpec, PathSpec
-from holdfast.core.plugin.names import LIST
+from holdfast.core.plugin.names import PAGING
 from holdfast.engines.kv.rotation import ROTATION, cancel, read_rotation, rotate
 from holdfast.engines.kv.rotators import ROTATOR, delete_rotator, list_rotators, read_rotator, write_rotator
 
@@ -20,7 +20,7 @@ ROTATION_PATHS: tuple[PathSpec, ...] = (
         "Changes a secret's value by time.",
         captures={"path": "The path of the secret below the mount."},
     ),
-    PathSpec("rotators", {Operation.LIST: OperationSpec(list_rotators, "List the rotators.", LIST)}, "The rotators."),
+    PathSpec("rotators", {Operation.LIST: OperationSpec(list_rotators, "List the rotators.", PAGING)}, "The rotators."),
     PathSpec(
         "rotators/{name}",
         {

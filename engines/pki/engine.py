@@ -8,7 +8,6 @@ from holdfast.core.plugin import (
     Boolean,
     Field,
     HandlerContext,
-    Integer,
     Operation,
     OperationSpec,
     PathSpec,
@@ -17,9 +16,9 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.contract import Handler
-from holdfast.core.plugin.forms import After
 from holdfast.core.plugin.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import authorities, issuers, issuing, ocsp, reading, revoking, role, settings, tidying
 from holdfast.engines.pki.acme import challenges
@@ -28,12 +27,6 @@ from holdfast.engines.pki.issuing import ROLES
 from holdfast.engines.pki.managed import renewal
 from holdfast.engines.pki.managed.paths import managed_paths
 
-NAMES_MAX = 10_000
-
-_LIST: Mapping[str, Field] = {
-    "after": After(),
-    "limit": Integer("How many.", minimum=1, maximum=NAMES_MAX, default=NAMES_MAX),
-}
 _DEFAULT = Text("The issuer, by id or name.")
 _CAPTURES = {
     "issuer": "An issuer's id or name; default for the default one.",
@@ -167,7 +160,7 @@ _CERTIFICATES = (
         "Takes certificates back from whoever has their key.",
         update=_signing(revoking.revoke_with_key, "Revoke one.", revoking.REVOKE_WITH_KEY),
     ),
-    _path("certs", "The certificates.", list=OperationSpec(reading.certificates, "List serial numbers.", _LIST)),
+    _path("certs", "The certificates.", list=OperationSpec(reading.certificates, "List serial numbers.", PAGING)),
     _path("certs/revoked", "Those revoked.", list=OperationSpec(revoking.list_revoked, "List serial numbers.")),
     *ROLES.record_paths(
         _update(_write_role, "Make it anew.", role.MEMBERS),

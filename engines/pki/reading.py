@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
 from datetime import UTC, datetime
 from typing import Any
 
+import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
+from holdfast.core.plugin.names import scan, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import forms, issuers, records, revoking
 from holdfast.engines.pki.records import Certificate, Issuer
@@ -97,10 +100,16 @@ async def certificate_pem(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
     """The serial numbers of those that were kept."""
-    names = await view.list("certs", after=ctx.data["after"].replace(":", "-"), limit=ctx.data["limit"])
-    if not names:
+
+    async def serials(after: str) -> AsyncGenerator[str, None]:
+        async for name in scan(view, "certs", after.replace(":", "-")):
+            yield name.replace("-", ":")
+
+    data = {**ctx.data, "after": ctx.data["after"].replace("-", ":")}  # serial numbers are accepted in both forms
+    page = await select_page(msgspec.structs.replace(ctx, data=data), serials)
+    if not page.keys:
         raise NotFound("there are no certificates")
-    return Response(data={"keys": [name.replace("-", ":") for name in names]})
+    return Response(data={"keys": page.keys}, warnings=page.warnings)
 
 
 async def _kept(ctx: HandlerContext, view: StorageView) -> Certificate:

@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import certificates, forms, issuers, keys, records
 from holdfast.engines.pki.records import Certificate, Issuer, Record
@@ -130,9 +131,9 @@ async def end_of_lease(context: LeaseContext, view: StorageView) -> None:
 async def list_revoked(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """The serial numbers of what was revoked."""
     found: list[str] = []
-    for authority in await view.list("revoked"):
+    async for authority in scan(view, "revoked"):
         head = await records.find(view, f"revoked/{authority}", Revocations) or Revocations()
-        for serial, _, _ in await _all(view, authority, head):
+        async for serial, _, _ in paced(await _all(view, authority, head)):
             found.append(forms.colons(int.from_bytes(serial)))
     if not found:
         raise NotFound("nothing was revoked")

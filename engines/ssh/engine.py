@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.names import NAMES_MAX
+from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.ssh import keys, passwords
 from holdfast.engines.ssh.passwords import PasswordRole
@@ -73,7 +73,8 @@ class _Roles(Folder[Role | PasswordRole]):
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Their names, and what kind each is of."""
         answer = await super().names(ctx, view)
-        kinds = {name: await find(view, f"roles/{name}", self.kind) for name in (answer.data or {})["keys"]}
+        names = (answer.data or {})["keys"]
+        kinds = {name: await find(view, f"roles/{name}", self.kind) async for name in paced(names)}
         info = {name: {"key_type": _kind(role)} for name, role in kinds.items()}
         return msgspec.structs.replace(answer, data={**(answer.data or {}), "key_info": info})
 
@@ -226,7 +227,7 @@ class SshEngine:
     async def lookup(self, ctx: HandlerContext, view: StorageView) -> Response:
         """The roles that give passwords for a server."""
         ip, found = passwords.address(ctx.data["ip"]), []
-        for name in sorted(await view.list("roles", limit=NAMES_MAX)):
+        async for name in paced(await all_names(view, "roles")):
             role = await find(view, f"roles/{name}", _ROLES.kind)
             if isinstance(role, PasswordRole) and role.serves(ip):
                 found.append(name)

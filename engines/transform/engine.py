@@ -23,7 +23,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.batches import with_batch
 from holdfast.core.plugin.due import first_due
 from holdfast.core.plugin.forms import Metadata, matches
-from holdfast.core.plugin.names import LIST, names_in
+from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.engines.transform import coding, templates, tokens
@@ -112,7 +112,7 @@ class TransformEngine:
             *_folder("alphabet", "Characters.", _write_alphabet, {"alphabet": Text("Each once.", bytes_max=2**18)}),
             *_folder("template", "Which part of a value is transformed.", _write_template, _TEMPLATE),
             *_folder("transformation", "How values are transformed.", _write_transformation, _ANY),
-            _path("transformations", "The same.", {Operation.LIST: OperationSpec(_list, "List their names.", LIST)}),
+            _path("transformations", "The same.", {Operation.LIST: OperationSpec(_list, "List their names.")}),
             *(_of_kind(kind) for kind in KINDS),
             _coding("encode/{role}", "Transforms values.", coding.encode, coding.ENCODE),
             _coding("decode/{role}", "Gives values back.", coding.decode, coding.DECODE),
@@ -161,7 +161,7 @@ def _folder(folder: str, help_: str, write: Any, members: Mapping[str, Field]) -
         Operation.UPDATE: OperationSpec(write, "Make it, or change what is sent.", members),
         Operation.DELETE: OperationSpec(_delete, "Delete it."),
     }
-    listed = {Operation.LIST: OperationSpec(_list, "List their names.", {**LIST, "filter": _FILTER})}
+    listed = {Operation.LIST: OperationSpec(_list, "List their names.", {"filter": _FILTER})}
     return _path(folder, help_, listed), _path(f"{folder}/{{name...}}", help_, one)
 
 
@@ -191,17 +191,10 @@ _KINDS: Mapping[str, tuple[type[Any], Mapping[str, Any]]] = {
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     folder = ctx.path.removesuffix("s") if ctx.path == "transformations" else ctx.path
-    builtin = sorted(_KINDS[folder][1])
-    try:
-        names, warnings = await names_in(ctx, view, folder)
-    except NotFound:
-        if not builtin:
-            raise
-        names, warnings = [], ()
-    found = [*(() if ctx.data["after"] else builtin), *names]
-    return Response(
-        data={"keys": [one for one in found if matches(ctx.data.get("filter", "*"), one)]}, warnings=warnings
-    )
+    names = [*sorted(_KINDS[folder][1]), *await all_names(view, folder)]
+    if not names:
+        raise NotFound("there are none")
+    return Response(data={"keys": [name for name in names if matches(ctx.data.get("filter", "*"), name)]})
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:

@@ -12,7 +12,7 @@ from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.jose import USE
 from holdfast.core.plugin.key_attributes import OPERATIONS
-from holdfast.core.plugin.names import LIST
+from holdfast.core.plugin.names import PAGING, scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.recovery_rules import RULES_PATH
 from holdfast.core.plugin.tool_paths import TOOL_PATHS
@@ -67,7 +67,7 @@ class TransitEngine:
         due = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
         rotated, in_hsm = 0, list[tuple[str, Key]]()
         for hour in (hour for hour in due if hour <= this_hour):
-            for name in await view.list(f"{store.DUE}/{hour}"):
+            async for name in scan(view, f"{store.DUE}/{hour}"):
                 key = await store.find(view, name)
                 if key is None or key.rotates_at is None or key.rotates_at > context.now:
                     continue
@@ -115,7 +115,7 @@ _EXPORTED = {**_NAME, "what": f"One of {', '.join(exporting.WHAT)}."}
 _RESTORE = _write(transfer.restore, "Make a key of a backup.", transfer.RESTORE)
 
 _PATHS: tuple[PathSpec, ...] = (
-    PathSpec("keys", {Operation.LIST: OperationSpec(keys.listed, "List the keys.", LIST)}, "The keys."),
+    PathSpec("keys", {Operation.LIST: OperationSpec(keys.listed, "List the keys.", PAGING)}, "The keys."),
     PathSpec(
         "keys/{name}",
         {

@@ -13,7 +13,7 @@ import msgspec
 
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView
 from holdfast.core.plugin.key_attributes import unix_s
-from holdfast.core.plugin.names import names_in
+from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.recovery_rules import rules
 from holdfast.engines.transit import store
@@ -65,7 +65,7 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 async def listed(ctx: HandlerContext, view: StorageView) -> Response:
     """The deleted keys."""
     names, warnings = await names_in(ctx, view, DELETED)
-    info = {name: await _shown(view, name, one) for name in names if (one := await _find(view, name))}
+    info = {name: await _shown(view, name, one) async for name in paced(names) if (one := await _find(view, name))}
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
 

@@ -8,7 +8,7 @@ from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Respo
 from holdfast.core.plugin import key_attributes as attributes
 from holdfast.core.plugin.hsm import Hsm
 from holdfast.core.plugin.key_attributes import Attributes
-from holdfast.core.plugin.names import LIST, names_in
+from holdfast.core.plugin.names import PAGING, names_in, paced
 from holdfast.core.plugin.recovery_rules import rules
 from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import make as make_in_hsm
@@ -33,9 +33,9 @@ CREATE = {
 UPDATE = attributes.MEMBERS
 LIST_VERSIONS = {
     "after": Integer("The last of the page before.", default=0),
-    "limit": Integer("How many at most.", minimum=1, maximum=1000, default=1000),
+    "limit": Integer("The maximum number of versions. Without it, the list is complete.", minimum=1, maximum=1000),
 }
-LIST_KEYS = LIST
+LIST_KEYS = PAGING
 
 
 async def key_exists(ctx: HandlerContext, view: StorageView) -> bool:
@@ -105,7 +105,9 @@ async def listed(ctx: HandlerContext, view: StorageView) -> Response:
     """The keys, each with its newest version."""
     names, warnings = await names_in(ctx, view, store.KEYS)
     info = {
-        name: await described(view, name, key, key.latest) for name in names if (key := await store.find(view, name))
+        name: await described(view, name, key, key.latest)
+        async for name in paced(names)
+        if (key := await store.find(view, name))
     }
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
@@ -117,7 +119,7 @@ async def versions(ctx: HandlerContext, view: StorageView) -> Response:
     if key is None:
         raise NotFound("there is no key of this name")
     numbers = [number for number in sorted(key.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
-    info = {str(number): await described(view, name, key, number) for number in numbers}
+    info = {str(number): await described(view, name, key, number) async for number in paced(numbers)}
     return Response(data={"keys": list(info), "key_info": info})
 
 

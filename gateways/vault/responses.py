@@ -29,6 +29,7 @@ NOT_THERE = Answer(404, b'{"errors":[]}')
 """How Vault says that a path holds nothing; its clients distinguish it from a path that does not exist."""
 
 _PAGING = {"after", "limit"}
+_ACCESSORS = "auth/token/accessors"
 _DELETED = {"created_time", "custom_metadata", "deletion_time", "destroyed", "version"}
 
 
@@ -66,9 +67,11 @@ def answer_of(response: Response, operation: Operation, path: str, request_id: s
 
 
 def in_order(response: Response, asked: VaultRequest) -> Response:
-    """A list by name, as Vault gives it. A page of one stays as it is, since its last name begins the next."""
+    """Sort a list by name, as Vault does. Pages and token accessors keep their order, for `after`."""
     keys = None if response.data is None else response.data.get("keys")
     if asked.operation is not Operation.LIST or not isinstance(keys, list) or asked.data.keys() & _PAGING:
+        return response
+    if asked.path.endswith(_ACCESSORS):
         return response
     return msgspec.structs.replace(response, data={**(response.data or {}), "keys": sorted(keys)})
 

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
+from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.router import SystemMount
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Overloaded, PermissionDenied
@@ -142,7 +143,7 @@ class _Tokens:
             raise Overloaded(f"{kept} join tokens are stored, the most allowed: revoke some of them")
 
     async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return Response(data={"keys": sorted(await view.list(TOKENS, limit=2 * TOKENS_MAX))})
+        return Response(data={"keys": await all_names(view, TOKENS)})
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = ctx.fields["id"]
@@ -190,7 +191,7 @@ class _Nodes:
         )
 
     async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return Response(data={"keys": sorted(await view.list(NODES))})
+        return Response(data={"keys": await all_names(view, NODES)})
 
     async def _node(self, ctx: HandlerContext, view: StorageView) -> StoredNode:
         stored = await view.get(f"{NODES}/{ctx.fields['node_id']}")

@@ -35,6 +35,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.names import scan
 from holdfast.core.policy.templates import Subject
 from holdfast.core.scope import Scope
 from holdfast.core.tokens.batch import BatchTokens
@@ -389,7 +390,7 @@ async def _keys(ctx: HandlerContext, view: StorageView) -> Response:
     provider = await store.provider(ctx.fields["name"])
     if provider is None:
         raise NotFound("there is no such provider: see identity/oidc/provider")
-    clients = [await store.get(f"client/{name}", Client) for name in await store.view.list("client")]
+    clients = [await store.get(f"client/{name}", Client) async for name in scan(store.view, "client")]
     allowed = [one for one in clients if one is not None and {one.id, EVERY} & set(provider.allowed)]
     keys = [await store.key(name) for name in sorted({one.key for one in allowed})]
     return as_json(signing.shown([key for key in keys if key is not None], ctx.now))

@@ -36,13 +36,13 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.names import all_names, paced, scan
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.proto.hcl import plain
 
 Write = Callable[[HandlerContext, Store, str], Awaitable[None]]
 Show = Callable[[HandlerContext, Store, str], Awaitable[dict[str, Any] | None]]
 
-LISTED_MAX = 1000
 
 _ISSUER = Text("Scheme, host and port at which applications reach the cluster, such as https://vault.example:8200.")
 _KEY: Mapping[str, Field] = {
@@ -131,10 +131,10 @@ def _kind(folder: str, members: Mapping[str, Field], write: Write, show: Show, h
     async def names(ctx: HandlerContext, view: StorageView) -> Response:
         store = Store(view)
         always = {_ALWAYS[folder]} if folder in _ALWAYS else set[str]()
-        listed = sorted({*await store.view.list(folder, limit=LISTED_MAX), *always})
+        listed = sorted({*await all_names(store.view, folder), *always})
         if folder not in _DESCRIBED:
             return Response(data={"keys": listed})
-        shown = {name: await show(ctx, store, name) or {} for name in listed}
+        shown = {name: await show(ctx, store, name) or {} async for name in paced(listed)}
         info = {name: {k: v for k, v in one.items() if k != "client_secret"} for name, one in shown.items()}
         return Response(data={"keys": listed, "key_info": info})
 
@@ -165,7 +165,7 @@ async def _users(store: Store, folder: str, name: str) -> list[str]:
     """What would miss a thing."""
     found: list[str] = []
     for user, kind, member in _USES.get(folder, ()):
-        for one in await store.view.list(user, limit=LISTED_MAX):
+        async for one in scan(store.view, user):
             uses = getattr(await store.get(f"{user}/{one}", kind), member, ())
             if name == uses or (isinstance(uses, tuple) and name in uses):
                 found.append(f"the {user} {one}")

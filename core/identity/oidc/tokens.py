@@ -19,6 +19,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.names import scan
 from holdfast.core.policy.templates import Subject
 from holdfast.core.scope import Scope
 from holdfast.proto import json_codec
@@ -102,7 +103,7 @@ async def _give(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _of_roles(store: Store) -> list[Key]:
     """The keys that roles use."""
-    roles = [await store.get(f"role/{name}", Role) for name in await store.view.list("role")]
+    roles = [await store.get(f"role/{name}", Role) async for name in scan(store.view, "role")]
     keys = [await store.key(name) for name in sorted({role.key for role in roles if role is not None})]
     return [key for key in keys if key is not None]
 

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from holdfast.core.identity.oidc import signing
 from holdfast.core.identity.oidc.provider import CODE_S, codes_prefix
 from holdfast.core.identity.oidc.records import Code, Store, decode
+from holdfast.core.plugin.names import all_names
 from holdfast.core.scope import Scope
 from holdfast.storage.transaction import Transaction
 
@@ -32,7 +33,7 @@ async def tidy(
     """Change the keys of a namespace that are due, and remove up to `limit` codes that have ended. Returns how many
     codes. shared: whether this cluster changes keys, which it shares with others."""
     store = Store(txn.view(scope.shared()))
-    for name in await store.view.list("key") if shared else ():
+    for name in await all_names(store.view, "key") if shared else ():
         key = await store.key(name)
         if key is not None and now >= key.rotated + timedelta(seconds=key.rotation_s):
             store.put(f"key/{name}", await signing.rotated(key, _in_thread, random_bytes, now))

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import jws, store
@@ -173,7 +174,7 @@ async def new_binding(ctx: HandlerContext, view: StorageView) -> Response:
 async def bindings(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """Those that no account has used."""
     found = {}
-    for name in await view.list("acme/eab"):
+    async for name in scan(view, "acme/eab"):
         binding = await records.find(view, f"acme/eab/{name}", Binding)
         if binding is not None:
             found[name] = _described(binding)

@@ -8,7 +8,7 @@ from holdfast.core.plugin import Boolean, HandlerContext, Integer, Operation, Op
 from holdfast.core.plugin.hsm import Hsm
 from holdfast.core.plugin.jose import USE
 from holdfast.core.plugin.key_attributes import OPERATIONS
-from holdfast.core.plugin.names import LIST
+from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.recovery_rules import RULES_PATH
 from holdfast.engines.pki.managed import handlers, key_use, recovery, register, store
 from holdfast.engines.pki.managed.fields import CREATE, IMPORT, ISSUER, MERGE, POLICY, PRIVATE, VERSION
@@ -20,9 +20,9 @@ _CAPTURES = {
 }
 _LIST_VERSIONS = {
     "after": Integer("The last of the page before.", default=0),
-    "limit": Integer("How many at most.", minimum=1, maximum=1000, default=1000),
+    "limit": Integer("The maximum number of versions. Without it, the list is complete.", minimum=1, maximum=1000),
 }
-_LIST = {**LIST, "deleted": Boolean("Whether deleted ones are listed, or the others.", default=False)}
+_LIST = {**PAGING, "deleted": Boolean("Whether deleted ones are listed, or the others.", default=False)}
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
@@ -145,7 +145,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "issuers",
             "Names that policies have for roles.",
-            list=OperationSpec(register.issuers, "List them.", LIST),
+            list=OperationSpec(register.issuers, "List them.", PAGING),
         ),
         _path(
             "issuers/{name}",

@@ -135,7 +135,6 @@ async def test_all_leases_below_a_path_are_listed_page_by_page() -> None:
         page = await rig.whole("list", "sys/leases/lookup/lease/creds/r", {"limit": 10, "after": after})
         assert page.data is not None
         assert len(page.data["keys"]) == expected
-        assert page.data["keys"] == sorted(page.data["keys"])
         found += page.data["keys"]
         after = "".join(page.warnings).partition('after="')[2].rstrip('"')
     assert after == ""

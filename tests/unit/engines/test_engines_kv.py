@@ -328,20 +328,6 @@ async def test_list_shows_names_directly_below_and_pages_through_them() -> None:
         assert refusal.value.field == "limit"
 
 
-async def test_a_list_without_a_limit_that_is_cut_says_so() -> None:
-    node = await CoreNode().bootstrap()
-    for n in range(1001):
-        await node.ask("update", f"secret/metadata/n{n}", {"max_versions": 1})
-    page = await node.core.handle(node.request("list", "secret/metadata"))
-    assert page.data is not None
-    assert len(page.data["keys"]) == 1000
-    assert len(page.warnings) == 1
-    rest = await node.core.handle(node.request("list", "secret/metadata", {"after": page.data["keys"][-1]}))
-    assert rest.data is not None
-    assert len(rest.data["keys"]) == 1
-    assert rest.warnings == ()
-
-
 async def test_subkeys_show_the_structure_without_values() -> None:
     node = await CoreNode().bootstrap()
     await put(node, "x", {"a": 1, "b": {"c": [1], "d": {"e": 2}}, "f": {}})
