@@ -61,8 +61,8 @@ def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
     """Requests without a token. They need no prepared cluster; logins reach further where `userpass` is enabled."""
     numbers = _secrets()["numbers"]
     most_values = _fill(b'{"a":[', itertools.repeat(b"1e1", 4000), b'],"b":"%b"}' % (b"\\ud83d\\ude00" * 20_000), MIB)
-    longest_integers = _fill(b'{"a":[', itertools.repeat(b"9" * 4300), b"]}", 256 * KIB)
-    percent_signs = b"a=%" + b"%41" * (85 * KIB)
+    longest_integers = _fill(b'{"a":[', itertools.repeat(b"9" * 255), b"]}", 256 * KIB)
+    percent_signs = b"a=%" + b"%41" * 4000 + b"\\" * (240 * KIB)
     azure = {"Authorization": "Bearer unknown"}
     aws = {"X-Amz-Target": "secretsmanager.PutSecretValue"}
     yield ExpensiveRequest("Vault: 1 MiB of numbers", "POST", _SECRET, numbers)
@@ -70,7 +70,7 @@ def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
     yield ExpensiveRequest("Vault: 256 KiB of long integers", "POST", _SECRET, longest_integers)
     yield ExpensiveRequest("Vault: login with 4,000 values in 256 KiB", "POST", _LOGIN, most_values)
     yield ExpensiveRequest("Vault: form of 256 KiB", "POST", _LOGIN, percent_signs, headers=_FORM)
-    yield ExpensiveRequest("Vault: OCSP path of 30 KiB", "GET", "/v1/pki/" + "/ocsp" * 6000 + "/!")
+    yield ExpensiveRequest("Vault: OCSP path of 15 KiB", "GET", "/v1/pki/" + "/ocsp" * 3000 + "/!")
     yield ExpensiveRequest("Azure: login form of 256 KiB", "POST", "/adfs/oauth2/token", percent_signs, headers=_FORM)
     yield ExpensiveRequest("Azure: 1 MiB of numbers", "PUT", "/secrets/a?api-version=7.6", numbers, headers=azure)
     yield ExpensiveRequest("AWS: 2 MiB, unsigned", "POST", "/", numbers * 2, headers=aws)
@@ -79,7 +79,7 @@ def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
     watch = kv_pb2.WatchRequest(paths=[""]).SerializeToString()
     yield ExpensiveRequest("gRPC: 1 MiB of numbers", "gRPC", f"{_KV}/Put", put)
     yield ExpensiveRequest("gRPC: batch of 131,072 reads", "gRPC", f"{_KV}/BatchGet", batch * (128 * KIB))
-    yield ExpensiveRequest("gRPC: watch of 1,048,576 paths", "gRPC", f"{_KV}/Watch", watch * MIB)
+    yield ExpensiveRequest("gRPC: watch of 131,072 paths", "gRPC", f"{_KV}/Watch", watch * (128 * KIB))
 
 
 def authenticated_requests(
@@ -97,6 +97,9 @@ def authenticated_requests(
         write(f"secret/data/stalls{number}", body)
         yield ExpensiveRequest(f"Vault: write 1 MiB of {kind}", "POST", _SECRET, body, token)
         yield ExpensiveRequest(f"Vault: read 1 MiB of {kind}", "GET", f"{_SECRET}{number}", b"", token)
+    write("sys/mounts/unversioned", {"type": "kv"})
+    write("unversioned/stalls", _secrets()["spelled numbers"])
+    yield ExpensiveRequest("Vault: read 1 MiB of spelled numbers, kv 1", "GET", "/v1/unversioned/stalls", b"", token)
     put = kv_pb2.PutRequest(path="stalls", data=_secrets()["numbers"]).SerializeToString()
     yield ExpensiveRequest("gRPC: write 1 MiB of numbers", "gRPC", f"{_KV}/Put", put, token)
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.json_data import encode_data, parse_data
 from holdfast.core.plugin.names import all_names
 from holdfast.core.scope import Scope
-from holdfast.proto import json_codec
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 
@@ -57,13 +57,13 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     record = await view.get(ctx.fields["path"])
     if record is None:
         raise NotFound("the token keeps nothing at this path")
-    return Response(data=json_codec.loads(record))
+    return Response(data=await parse_data(ctx, record))
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
         raise InvalidArgument("there is nothing to keep: give at least one member", field="data")
-    view.put(ctx.fields["path"], json_codec.encode(dict(ctx.data), field="data"))
+    view.put(ctx.fields["path"], await encode_data(ctx, dict(ctx.data)))
     return Response()
 
 

@@ -28,12 +28,16 @@ DATA_BYTES_MAX = 1024 * 1024
 DEPTH_MAX = 100
 """How deep objects and arrays may be nested: parsers recurse, and a stack is finite."""
 
+MANY_VALUES = 4096
+"""Up to this many values take a few milliseconds at most. A node handles more in a worker thread."""
+
 _INTEGER_LIMIT = 10**4300
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 _SURROGATE_ESCAPE = re.compile(rb"\\u[dD]")
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 _NO_BRACKETS = bytes(byte for byte in range(256) if byte not in b'[]{}"')
 _NO_COMMAS = bytes(byte for byte in range(256) if byte not in b',"')
+_DIGITS_TO_ZERO = bytes.maketrans(b"123456789", b"000000000")
 _CONTAINERS = frozenset({dict, list, tuple})
 
 
@@ -319,6 +323,15 @@ def _no_constant(name: str) -> Any:
 
 
 _STRICT = json.JSONDecoder(object_pairs_hook=_members, parse_float=_double, parse_constant=_no_constant)
+
+
+def is_expensive(data: bytes) -> bool:
+    """Whether parsing a text may cost more than MANY_VALUES values do. An estimate that errs towards yes: it counts
+    commas and opening brackets, in strings too, and long runs of digits, whose conversion is quadratic."""
+    if len(data) <= MANY_VALUES:
+        return False
+    long_digits = 256 * data.translate(_DIGITS_TO_ZERO).count(b"0" * 256)
+    return sum(map(data.count, b",[{")) + long_digits // 4 > MANY_VALUES
 
 
 def count_commas(data: bytes) -> int:

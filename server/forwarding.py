@@ -6,14 +6,16 @@ The envelope is msgpack; the JSON members travel inside it as JSON bytes, becaus
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import msgspec
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.core import response_codec
 from holdfast.core.request import Consistency, Operation, Request, RequestId, Response
+from holdfast.core.worker_pool import KNOWN_WAITING_MAX, WorkerPool
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Unimplemented
-from holdfast.proto.json_codec import dumps, loads
+from holdfast.proto.json_codec import MANY_VALUES, dumps, exceeds, is_expensive, loads
 from holdfast.server import released_actions
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED
@@ -78,12 +80,18 @@ def decode_response(payload: bytes) -> Response:
         raise OutcomeUnknown("a forwarded response has an unknown form; do the nodes run one version?") from None
 
 
+def _json_worker() -> WorkerPool:
+    """A thread for requests with many values, which would block the event loop."""
+    return WorkerPool(running_max=1, waiting_max=KNOWN_WAITING_MAX)
+
+
 class PeerForwarder:
     """Core's way to the leader."""
 
     def __init__(self, calls: PeerCalls, metrics: Metrics) -> None:
         self._calls = calls
         self._metrics = metrics
+        self._worker = _json_worker()
 
     async def forward(self, leader_id: str, request: Request, *, action: bool = False) -> Response:
         """Have the leader handle a request. Raises what it raised, Unavailable or OutcomeUnknown."""
@@ -99,7 +107,9 @@ class PeerForwarder:
             self._metrics.forward_done(outcome)
 
     async def _request(self, leader_id: str, request: Request, name: str = CORE_REQUEST) -> Response:
-        return decode_response(await self._call(leader_id, name, encode_request(request), request.timeout_s))
+        many_values = exceeds(request.data, values_max=MANY_VALUES)
+        payload = await self._worker.run(encode_request, request) if many_values else encode_request(request)
+        return decode_response(await self._call(leader_id, name, payload, request.timeout_s))
 
     async def _act(self, leader_id: str, request: Request) -> Response:
         try:
@@ -135,9 +145,11 @@ def serve_forwarded(
     calls: PeerCalls, handle: Callable[[Request], Awaitable[Response]], on_fatal: Callable[[Fatal], None]
 ) -> None:
     """Answer the requests that other members forward here."""
+    worker = _json_worker()
 
     async def answer(caller: str, payload: bytes) -> bytes:
-        return response_codec.encode(await handle(decode_request(payload, forwarded_by=caller)))
+        decode = partial(decode_request, payload, forwarded_by=caller)
+        return response_codec.encode(await handle(await worker.run(decode) if is_expensive(payload) else decode()))
 
     for name in (CORE_REQUEST, CORE_ACTION):
         serve_member(calls, name, answer, on_fatal)

@@ -1,5 +1,5 @@
 """What a version holds, in the two ways in which protocols see it: an object with members (Vault), or a text or bytes
-(AWS, Azure). Pure.
+(AWS, Azure).
 
 | stored          | as an object                                        | as a text or bytes                           |
 |-----------------|-----------------------------------------------------|----------------------------------------------|
@@ -14,12 +14,13 @@ from __future__ import annotations
 import base64
 import binascii
 import enum
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin.json_data import encode_data
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.json_codec import encode, loads, parse_object
+from holdfast.proto.json_codec import loads, parse_object
 
 VALUE, VALUE_BASE64 = "value", "value_base64"
 
@@ -75,15 +76,16 @@ def _bytes_in(value: str) -> str | bytes:
         return value
 
 
-def content_of(data: Mapping[str, Any]) -> Content:
+async def content_of(ctx: HandlerContext) -> Content:
     """What a request writes: one of its members `data`, `text` and `binary`. Raises InvalidArgument."""
+    data = ctx.data
     given = [name for name in ("data", "text", "binary") if data[name] is not None]
     if not given:
         raise InvalidArgument('the request has no data: send the secret as the object "data"', field="data")
     if len(given) > 1:
         raise InvalidArgument(f"the request has {' and '.join(given)}: send one of them", field=given[1])
     if given == ["data"]:
-        return Content(Form.OBJECT, encode(data["data"], field="data"))
+        return Content(Form.OBJECT, await encode_data(ctx, data["data"]))
     if given == ["binary"]:
         return Content(Form.BYTES, data["binary"])
     try:

@@ -15,10 +15,10 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.json_data import encode_data, parse_data
 from holdfast.engines.kv.fields import PAGE
 from holdfast.engines.kv.listing import Lister
 from holdfast.proto.errors import Corruption, InvalidArgument, NotFound
-from holdfast.proto.json_codec import encode, loads
 
 _FORMAT = "plain-1"
 
@@ -75,7 +75,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
         raise NotFound("no secret is stored at this path")
     if not is_plain(record):
         raise Corruption("a versioned secret in a mount without versions: restore this node from its peers")
-    data = loads(decode_plain(record).data)
+    data = await parse_data(ctx, decode_plain(record).data)
     return Response(data=data, lease_duration_s=_refresh_s(data))
 
 
@@ -91,7 +91,7 @@ def _refresh_s(data: Mapping[str, Any]) -> int:
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
         raise InvalidArgument("the request has no data: send the secret's members", field="data")
-    encoded = encode(dict(ctx.data), field="data")
+    encoded = await encode_data(ctx, dict(ctx.data))
     view.put(_path(ctx.fields), Plain(_FORMAT, ctx.now, encoded).encode())
     return Response()
 

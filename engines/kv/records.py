@@ -27,6 +27,7 @@ from holdfast.engines.kv.sealing import opened
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import Corruption, FailedPrecondition, NotFound
+from holdfast.proto.json_codec import is_expensive
 
 SECRET_ID_BYTES = 16
 
@@ -142,7 +143,8 @@ def _settings_of(record: bytes | None) -> MountSettings:
 async def read_version(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> dict[str, Any]:
     """The data of a version that has some, as an object. Raises Corruption, and as `read_content`."""
     try:
-        return (await read_content(ctx, view, secret, number)).as_object()
+        content = await read_content(ctx, view, secret, number)
+        return await ctx.compute(Content.as_object, content) if is_expensive(content.stored) else content.as_object()
     except ValueError:
         raise Corruption("a version's data does not parse: restore this node from its peers") from None
 

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.json_data import encode_data
 from holdfast.engines.kv.contents import Content, Form, content_of
 from holdfast.engines.kv.details import chosen, secret_details, version_details
 from holdfast.engines.kv.fields import check_options, secret_data, settings
@@ -30,7 +31,6 @@ from holdfast.engines.kv.secret import NOTHING_SAID, MountSettings, Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.engines.kv.versions import Attributes
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied
-from holdfast.proto.json_codec import encode
 
 VERSION_ID_CHARACTERS_MIN = 32
 
@@ -40,7 +40,7 @@ SAME_ID = {"kind": "version_exists"}
 
 async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
     """A new version."""
-    content = content_of(ctx.data)
+    content = await content_of(ctx)
     secret, mount = await load_to_change(ctx, view), await read_settings(view)
     if secret is not None and (name := ctx.data["version_id"]) and (number := secret.number_of(name)) is not None:
         return await _again(ctx, view, secret, number, content)
@@ -65,7 +65,7 @@ async def patch_data(ctx: HandlerContext, view: StorageView) -> Response:
     if current is None or not current.readable(ctx.now):
         raise NotFound("the current version has no data to patch: it is deleted, destroyed or was never written")
     merged = merge_patch(await read_version(ctx, view, secret, secret.current), patch)
-    return await _add_version(ctx, view, secret, secret, Content(Form.OBJECT, encode(merged, field="data")), mount)
+    return await _add_version(ctx, view, secret, secret, Content(Form.OBJECT, await encode_data(ctx, merged)), mount)
 
 
 async def write_attributes(ctx: HandlerContext, view: StorageView) -> Response:

@@ -9,9 +9,9 @@ from holdfast.core.request import Operation
 from holdfast.gateways.azure.places import AzurePlaces
 from holdfast.gateways.azure.requests import Asked
 from holdfast.gateways.azure.vault import Answer, Handle
+from holdfast.gateways.common.bodies import is_large
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.forms import parse_form
-from holdfast.gateways.common.limits import UNAUTHENTICATED_BYTES_MAX
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 _ASSERTION = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
@@ -80,8 +80,8 @@ def _configuration(url: str, tenant: str) -> dict[str, Any]:
 
 def _login(places: AzurePlaces, body: bytes) -> tuple[str, dict[str, Any]]:
     """The path and the members of the login. Raises InvalidArgument."""
-    if len(body) > UNAUTHENTICATED_BYTES_MAX:
-        raise InvalidArgument(f"the form is larger than {UNAUTHENTICATED_BYTES_MAX} bytes: send less", field="body")
+    if is_large(body):
+        raise InvalidArgument("the form is larger than a login may be: send only the login's parameters", field="body")
     try:
         body.decode()
         form = {name: value for name, value in parse_form(body, fields_max=100, errors="replace") if value}

@@ -16,8 +16,9 @@ from holdfast.gateways.common.limits import (
     RECEIVED_BYTES_MAX,
     REQUESTS_IN_FLIGHT_MAX,
     UNAUTHENTICATED_BYTES_MAX,
-    UNAUTHENTICATED_VALUES_MAX,
+    UNAUTHENTICATED_ESCAPES_MAX,
 )
+from holdfast.proto import json_codec
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 T = TypeVar("T")
@@ -25,11 +26,11 @@ T = TypeVar("T")
 
 def is_large(body: bytes) -> bool:
     """Whether a body is too expensive to parse for an unauthenticated client."""
-    return len(body) > UNAUTHENTICATED_BYTES_MAX or _has_many_values(body)
+    return len(body) > UNAUTHENTICATED_BYTES_MAX or _is_expensive(body)
 
 
-def _has_many_values(body: bytes) -> bool:
-    return len(body) > UNAUTHENTICATED_VALUES_MAX and sum(map(body.count, b",[{")) > UNAUTHENTICATED_VALUES_MAX
+def _is_expensive(body: bytes) -> bool:
+    return json_codec.is_expensive(body) or body.count(b"%") > UNAUTHENTICATED_ESCAPES_MAX
 
 
 class BodyParser:
@@ -48,7 +49,7 @@ class BodyParser:
         if not is_large(body):
             return parse(body)
         await self.authenticate(call, operation, path)
-        return await self._worker.run(parse, body) if _has_many_values(body) else parse(body)
+        return await self._worker.run(parse, body) if _is_expensive(body) else parse(body)
 
 
 async def whole_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:

@@ -12,12 +12,11 @@ UNAUTHENTICATED_BYTES_MAX = 256 * 1024
 """The largest body that is parsed, or forwarded to the leader, before its token is verified. The largest login, a
 Kerberos ticket, has a third of it."""
 
-UNAUTHENTICATED_VALUES_MAX = 4096
-"""How many commas and opening brackets such a body may have: an upper bound of its JSON values, each of which costs as
-much time as several hundred bytes of a string."""
+UNAUTHENTICATED_ESCAPES_MAX = 4096
+"""How many "%" such a body may have, since it may be a form. `json_codec.MANY_VALUES` limits its JSON values."""
 
 LIST_MESSAGE_BYTES_MAX = 256 * 1024
-"""The largest gRPC message that holds a list or map of messages, which take 2 bytes each to send and 100 to decode."""
+"""The largest gRPC message that has a list or a map, whose items take 2 bytes each to send and up to 100 to decode."""
 
 INCOMING_BYTES_MAX = 256 * 1024 * 1024
 """What all messages may take together that have not come whole yet: so much unauthenticated clients can make a node

@@ -81,11 +81,14 @@ def _method(method: Any, servicer: object) -> Rpc:
         handle=handle,
         client_streams=method.client_streaming,
         server_streams=method.server_streaming,
-        bytes_max=LIST_MESSAGE_BYTES_MAX if _lists_messages(request_type()) else RECEIVED_BYTES_MAX,
+        bytes_max=LIST_MESSAGE_BYTES_MAX if _has_list(request_type()) else RECEIVED_BYTES_MAX,
     )
 
 
-def _lists_messages(message: Message) -> bool:
-    """Whether a message's type has a list or map of messages, at any depth. No request type is recursive."""
-    fields = (getattr(message, field.name) for field in message.DESCRIPTOR.fields if field.message_type)
-    return any(not isinstance(field, Message) or _lists_messages(field) for field in fields)
+def _has_list(message: Message) -> bool:
+    """Whether a message's type has a list or a map, at any depth. No request type is recursive."""
+    fields = (getattr(message, field.name) for field in message.DESCRIPTOR.fields)
+    return any(
+        _has_list(field) if isinstance(field, Message) else not isinstance(field, str | bytes | int | float)
+        for field in fields
+    )

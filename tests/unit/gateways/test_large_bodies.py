@@ -112,7 +112,11 @@ async def test_a_large_secret_is_stored_and_read_with_its_exact_spelling(body: b
     assert body[1:-1] in (await answered(node.core.handle, "GET", "secret/data/a", token=node.token))[1]
 
 
-@large_bodies
+@pytest.mark.parametrize(
+    "body",
+    [MANY_VALUES, MANY_BYTES, b'{"a":[%b]}' % b",".join([b"9" * 4000] * 10), b'{"a":"%b"}' % (b"%" * 5000)],
+    ids=["many values", "many bytes", "long integers", "many escapes"],
+)
 async def test_a_login_takes_no_large_body(body: bytes) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
@@ -128,9 +132,11 @@ async def test_the_login_form_of_azure_is_limited() -> None:
     assert b"the form is larger" in sent[1]["body"]
 
 
-async def test_a_grpc_message_with_a_list_of_messages_is_limited_before_it_is_decoded() -> None:
+async def test_a_grpc_message_with_a_list_is_limited_before_it_is_decoded() -> None:
     node = await CoreNode().bootstrap()
-    assert await _grpc_status(node, "KvService/BatchGet", b"\xff" * (LIST_MESSAGE_BYTES_MAX + 1), "") == b"8"
+    malformed = b"\xff" * (LIST_MESSAGE_BYTES_MAX + 1)
+    statuses = [await _grpc_status(node, f"KvService/{name}", malformed, "") for name in ("BatchGet", "Delete", "Put")]
+    assert statuses == [b"8", b"8", b"3"]
 
 
 @large_bodies
