@@ -46,6 +46,7 @@ from holdfast.server.audit import Auditing
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.config import NodeConfig, TlsFiles, disk_reserve_bytes, longest_ttl_s, raft_timing
 from holdfast.server.disk import DiskWatch
+from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded
 from holdfast.server.join.service import Joining
 from holdfast.server.process import DataFolder
@@ -159,6 +160,7 @@ class Parts:
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
         self._replication = Replicating(config, self._raft, self._network, proposing, self._metrics, runtime)
+        self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
 
     def _plan_leader_work(self) -> None:
         """What this node does by itself while it leads."""
@@ -245,6 +247,7 @@ class Parts:
             loop("disk", self._disk.step),
             loop("certificates", self._certificates.step),
             loop("versions", self._replication.unless_secondary(self._versions.step)),
+            loop("feature level", self._feature_level.step),
             *self._upkeep.loops(loop),
         ]
         if self._schedule is not None:
@@ -312,6 +315,7 @@ class Parts:
                 on_quorum_return=self._config.seal.on_quorum_return,
                 bootstrap=self._bootstrap,
                 health=self._health,
+                reminder=self._feature_level.reminder,
                 runtime=runtime,
             ).mounts(),
             *KeyPaths(
@@ -335,6 +339,7 @@ class Parts:
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
             *ObservingPaths(self._config, self._metrics, runtime, lambda: self._interceptor.under_way()).mounts(),
             *self._versions.mounts(),
+            *self._feature_level.mounts(),
             *self._replication.mounts(self._seal, self._auditing.event),
             *Redemption(consensus, lambda asked: self._core.serve_unauthenticated(asked), runtime=runtime).mounts(),
         ]

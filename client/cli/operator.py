@@ -34,6 +34,7 @@ operator.add_later(
     {
         "diagnose": "holdfast.client.cli.operator_diagnose:diagnose",
         "drill": "holdfast.client.cli.operator_drill:drill",
+        "feature-level": "holdfast.client.cli.operator_feature_level:feature_level",
         "generate-root": "holdfast.client.cli.operator_keys:generate_root",
         "members": "holdfast.client.cli.operator_raft:list_peers",  # Vault's word
         "key-status": "holdfast.client.cli.operator_rotate:key_status",

@@ -104,6 +104,7 @@ class SealPaths:
         that.
     seal_providers: how this node finds them.
     on_quorum_return: the node's setting.
+    reminder: the next step to show when nothing is more urgent; may be empty.
     """
 
     def __init__(
@@ -117,6 +118,7 @@ class SealPaths:
         on_quorum_return: str,
         bootstrap: Callable[[Transaction], Awaitable[str]],
         health: Callable[[], HealthReport],
+        reminder: Callable[[], str],
         runtime: Runtime,
     ) -> None:
         self._version = version
@@ -127,6 +129,7 @@ class SealPaths:
         self._on_quorum_return = on_quorum_return
         self._bootstrap = bootstrap
         self._health = health
+        self._reminder = reminder
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -204,6 +207,7 @@ class SealPaths:
         providers = self._seal_providers()
         working = (Health.HEALTHY, Health.UNCHECKED)
         unhealthy = [(found.name, found.health.value) for found in providers if found.health not in working]
+        step = next_step(status, part=part, on_quorum_return=self._on_quorum_return, unhealthy=unhealthy)
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -225,7 +229,7 @@ class SealPaths:
             "leader_id": status.leader_id,
             "quorum_contact_age_ms": round(status.quorum_contact_age_s * 1000),
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
-            "next_step": next_step(status, part=part, on_quorum_return=self._on_quorum_return, unhealthy=unhealthy),
+            "next_step": step or self._reminder(),
         }
 
     def _part(self) -> str:

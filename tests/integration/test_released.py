@@ -4,31 +4,29 @@ import json
 import os
 import subprocess
 import sys
-import tarfile
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 import pytest
+from support import api_surface, released_state
+from support.http_node import Node
+from support.released import RELEASED, RELEASES, extract, source_path
 from support.running import Running, eventually
 from support.surface import surface
 
-from holdfast.client import Client, ClientConfig
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.storage.feature_level import NEWEST_LEVEL
 
 ROOT = Path(__file__).parents[2]
-RELEASED = ROOT / "tests" / "released"
-COMMITS = sorted(path.name.removeprefix("surface-").removesuffix(".txt") for path in RELEASED.glob("surface-*.txt"))
+COMMITS = list(RELEASES.values())
 BIN = Path(sys.executable).parent
 
 ROLE_ID, SECRET_ID = "820a7a0c-9957-4dec-94c8-35b37f880034", "5f73f826-13c4-4923-a16e-8f277706db57"
-PERIODIC_TOKEN = "hfs.S5dYWyIBQjPGSOHhWeCc4pmvc6cGDZakFNmKZdnj_-8"  # of a year
+PERIODIC_TOKEN = "hfs.S5dYWyIBQjPGSOHhWeCc4pmvc6cGDZakFNmKZdnj_-8"
+PERIODIC_TOKEN_EXPIRES_S = 1829146507  # 2027-12-18T16:15:07Z
 STORED_JSON = {"text": "line1\nline2", "nested": {"list": [1, 2.5, True, None, "x"]}, "big": 12345678901234567890}
-
-
-def test_there_is_a_released_version_to_check_against() -> None:
-    assert "4d218e3" in COMMITS
 
 
 @pytest.mark.parametrize("commit", COMMITS)
@@ -52,7 +50,7 @@ class Command:
         self._environment = clean | environment | ({"PYTHONPATH": str(pythonpath)} if pythonpath else {})
 
     def run(self, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "holdfast.client.cli.main", *arguments]
+        command = [sys.executable, "-P", "-m", "holdfast.client.cli.main", *arguments]
         return subprocess.run(command, capture_output=True, text=True, env=self._environment | environment, timeout=60)
 
     def data(self, *arguments: str, **environment: str) -> Any:
@@ -69,51 +67,25 @@ class Command:
         assert done.returncode == 0, done.stderr
 
 
-def extracted(name: str, folder: Path) -> Path:
-    with tarfile.open(RELEASED / name) as archive:
-        archive.extractall(folder, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))  # from 3.11.4 on
-    return folder
-
-
-@pytest.fixture(params=COMMITS)
-def stored(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Command]:
-    """Today's node on the data folder of a release, unsealed with the shares of its time."""
-    folder = extracted(f"data-{request.param}.tar.gz", tmp_path)
-    node = LocalNode("node-1", tmp_path, *free_ports(3))
-    tls = {name: str(folder / "certs" / file) for name, file in
-           (("cert_file", "node-1.crt"), ("key_file", "node-1.key"), ("ca_file", "ca.crt"))}  # fmt: skip
-    config = {
-        "node_id": "node-1",
-        "cluster_name": "local",
-        "data_dir": str(folder / "data"),
-        "api": {"bind": node.api_bind, "advertise": node.api_bind, "tls": tls},
-        "cluster": {
-            "bind": node.cluster_bind,
-            "advertise": node.cluster_bind,
-            "tls": tls,
-            "initial_members": [
-                {"node_id": "node-1", "cluster_address": node.cluster_bind, "api_address": node.api_bind}
-            ],
-        },
-    }
-    node.config_file.parent.mkdir(parents=True, exist_ok=True)
-    node.config_file.write_text(json.dumps(config))
-    token, ca_file = (folder / "root-token.txt").read_text().strip(), folder / "certs" / "ca.crt"
-    client_config = ClientConfig(addresses=(node.api_bind,), ca_file=ca_file, token=token)
-    node.start()
-    try:
-        LocalCluster(tmp_path, [node]).wait_listening()
-        with Client(client_config) as client:
+@pytest.fixture
+def stored(tmp_path: Path) -> Iterator[Command]:
+    """Today's node on the data folder of 0.1.0, with new certificates, unsealed with the shares of its time."""
+    folder = extract("data-4d218e3.tar.gz", tmp_path / "released")
+    cluster = LocalCluster.create(tmp_path / "cluster", 1)
+    node, token = cluster.nodes[0], (folder / "root-token.txt").read_text().strip()
+    (folder / "data").rename(node.data_dir)
+    with cluster:
+        cluster.start()
+        cluster.wait_listening()
+        with cluster.client(token=token) as client:
             for share in (folder / "shares.txt").read_text().split()[:3]:
                 eventually(lambda share=share: client.sys.unseal(share), "a share is taken")
             eventually(lambda: client.kv.list(""), "the node serves")
-        yield Command({"HOLDFAST_ADDR": node.api_bind, "HOLDFAST_CACERT": str(ca_file), "HOLDFAST_TOKEN": token,
-                       "HOME": str(tmp_path)})  # fmt: skip
-    finally:
-        node.stop()
+        environment = {"ADDR": node.api_bind, "CACERT": str(cluster.ca_file), "TOKEN": token}
+        yield Command({f"HOLDFAST_{name}": value for name, value in environment.items()} | {"HOME": str(tmp_path)})
 
 
-def test_all_that_a_release_stored_opens(stored: Command) -> None:
+def test_everything_that_0_1_0_stored_opens(stored: Command) -> None:
     for version in (1, 2, 3):
         found = stored.secret(f"-version={version}", "secret/app/db")
         assert found == {"username": "admin", "password": f"pw-{version}"}
@@ -130,7 +102,8 @@ def test_all_that_a_release_stored_opens(stored: Command) -> None:
     metadata = stored.data("kv", "metadata", "get", "secret/app/db")
     assert (metadata["custom_metadata"], metadata["max_versions"]) == ({"owner": "team-a"}, 5)
     assert {"app", "default", "root"} <= set(stored.data("policy", "list"))
-    assert stored.secret("secret/app/db", HOLDFAST_TOKEN=PERIODIC_TOKEN)
+    read = stored.run("kv", "get", "secret/app/db", HOLDFAST_TOKEN=PERIODIC_TOKEN)
+    assert read.returncode == (0 if time.time() < PERIODIC_TOKEN_EXPIRES_S else 2), read.stderr
     assert stored.run("kv", "put", "secret/app/db", "a=b", HOLDFAST_TOKEN=PERIODIC_TOKEN).returncode == 2
     for login in (
         ("-method=userpass", "username=amy", "password=pw-amy"),
@@ -139,6 +112,32 @@ def test_all_that_a_release_stored_opens(stored: Command) -> None:
         token = stored.run("login", "-no-store", "-field=token", *login)
         assert token.returncode == 0, token.stderr
         assert stored.secret("secret/app/db", HOLDFAST_TOKEN=token.stdout.strip())
+
+
+@pytest.mark.slow
+def test_everything_that_0_2_0_stored_works_from_its_folder_and_from_its_snapshot(tmp_path: Path) -> None:
+    folder = extract("data-facea219.tar.gz", tmp_path / "released")
+    facts = json.loads((folder / "facts.json").read_text())
+    with Node(tmp_path / "upgraded", folder / "data") as node:
+        released_state.check(node, facts)
+        assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
+        released_state.check_transit_decrypts(node, facts)
+    with Node(tmp_path / "restored") as node:
+        node.run("operator", "raft", "snapshot", "restore", "-yes", "-force", str(folder / "state.hfsnap"))
+        eventually(lambda: node.read("sys/seal-status")["sealed"], "the restore seals the node")
+        node.unseal(folder / "keys.json")
+        released_state.check(node, facts)
+
+
+@pytest.mark.slow
+def test_no_route_parameter_or_metric_of_0_2_0_is_gone() -> None:
+    current = api_surface.surface()
+    gone = []
+    for name, _, items in (line.partition(":") for line in (RELEASED / "api-facea219.txt").read_text().splitlines()):
+        gone += (
+            [f"{name}: {item}" for item in items.split() if item not in current[name]] if name in current else [name]
+        )
+    assert gone == []
 
 
 PROGRAM = """
@@ -177,11 +176,11 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("release", RELEASES)
 def test_the_client_and_the_command_of_a_release_work_with_todays_nodes(
-    running: Running, commit: str, tmp_path: Path
+    running: Running, release: str, tmp_path: Path
 ) -> None:
-    source = extracted(f"client-{commit}.tar.gz", tmp_path) / "src"
+    source = source_path(release)
     addresses = ",".join(node.api_address for node in running.cluster.nodes)
     old = Command(
         {
@@ -193,6 +192,8 @@ def test_the_client_and_the_command_of_a_release_work_with_todays_nodes(
         pythonpath=source,
     )
     old.program(f"import holdfast; assert holdfast.__file__.startswith({str(source)!r}), holdfast.__file__")
+    with running.client() as client:
+        client.logical.delete("secret/metadata/old/db")  # which the test of another release has written
     old.program(PROGRAM)
     assert old.secret("secret/old/db") == {"username": "admin", "password": "pw-2"}
     assert old.run("kv", "metadata", "put", "-max-versions=3", "secret/old/db").returncode == 0

@@ -166,7 +166,7 @@ class FrontEndNode:
             *SealPaths(
                 version="test", consensus=consensus, seal=self.seal, unseal_members=self.sealing.unseal_members,
                 seal_providers=lambda: self.sealing.providers.statuses, on_quorum_return="manual",
-                bootstrap=lambda txn: self.core.bootstrap(txn), health=self.health, runtime=runtime,
+                bootstrap=lambda txn: self.core.bootstrap(txn), health=self.health, reminder=str, runtime=runtime,
             ).mounts(),
             *KeyPaths(
                 consensus=consensus, seal=self.seal, make_token=lambda txn: self.core.create_root_token(txn),

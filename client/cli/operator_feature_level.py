@@ -1,0 +1,63 @@
+"""`holdfast operator feature-level`: which stored formats the cluster may write."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
+from holdfast.client.cli.output import pairs, table
+
+_PATH = "sys/feature-level"
+
+
+@click.group("feature-level", cls=Group, context_settings=SETTINGS)
+def feature_level() -> None:
+    """Show or raise the feature level, which enables a release's new stored formats after an upgrade.
+
+    \b
+    Examples:
+      holdfast operator feature-level status
+      holdfast operator feature-level raise
+    """
+
+
+@feature_level.command(cls=Command, context_settings=SETTINGS)
+@pass_app
+def status(app: App) -> None:
+    """Show the cluster's feature level and the highest level that each node and secondary supports.
+
+    \b
+    Example:
+      holdfast operator feature-level status
+    """
+    _show(app, app.read(_PATH))
+
+
+@feature_level.command("raise", cls=Command, context_settings=SETTINGS)
+@click.option("--level", type=click.IntRange(min=1), help="The new level.  [default: the highest supported]")
+@pass_app
+def raise_(app: App, level: int | None) -> None:
+    """Raise the feature level. Older releases refuse the data afterwards, so save a snapshot first.
+
+    Every node and every secondary cluster must be running a release that supports the level.
+
+    \b
+    Example:
+      holdfast operator feature-level raise
+    """
+    with app.client() as client:
+        response = client.logical.write(_PATH, {} if level is None else {"level": level})
+    _show(app, response.data or {})
+
+
+def _show(app: App, data: Mapping[str, Any]) -> None:
+    levels = pairs({"Feature Level": data["level"], "Newest Level": data["newest_level"]})
+    rows = [
+        [support["name"], kind, support["supported_level"] or "unreachable"]
+        for kind, field in (("node", "members"), ("secondary", "secondaries"))
+        for support in data[field]
+    ]
+    app.show(data, lambda: f"{levels}\n\n{table(['Name', 'Kind', 'Supported Level'], rows)}")

@@ -1,0 +1,39 @@
+"""The archives in `tests/released`, and the released code as processes."""
+
+import atexit
+import functools
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+from holdfast.client.local_node import LocalNode, daemon_command
+
+RELEASED = Path(__file__).parents[1] / "released"
+RELEASES = {"0.1.0": "4d218e3", "0.2.0": "facea219"}
+
+
+def extract(name: str, folder: Path) -> Path:
+    with tarfile.open(RELEASED / name) as archive:
+        archive.extractall(folder, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))  # from 3.11.4 on
+    return folder
+
+
+@functools.cache
+def _source_folder(release: str) -> tempfile.TemporaryDirectory:
+    folder = tempfile.TemporaryDirectory(prefix=f"holdfast-{release}-")
+    atexit.register(folder.cleanup)
+    extract(f"source-{RELEASES[release]}.tar.xz", Path(folder.name))
+    return folder
+
+
+def source_path(release: str) -> Path:
+    """The PYTHONPATH entry that selects a release's code."""
+    return Path(_source_folder(release).name) / "src"
+
+
+def install(node: LocalNode, release: str | None) -> None:
+    """Make a node run a release's code from its next start; None selects the current code."""
+    node.daemon = daemon_command()
+    if release is not None:
+        node.daemon = ["env", f"PYTHONPATH={source_path(release)}", sys.executable, "-P", *node.daemon[1:]]
