@@ -284,8 +284,8 @@ if self._served > 200:
         (
             Patch(
                 "cluster/replication/transitions.py",
-                "            after=pending.after,\n",
-                "            after=self._raft.state.last_revision,\n",
+                "            fork=fork,\n",
+                "            fork=replace(fork, after=self._raft.state.last_revision),\n",
             ),
         ),
     ),

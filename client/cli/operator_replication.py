@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, hidden, pass_app, yes_option
+from holdfast.client.cli.operator_unsent import unsent
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.text import input_joined, input_line
 from holdfast.client.replication import change
@@ -148,7 +149,7 @@ def promote(app: App, dr_operation_token: str, performance: bool, force: bool, y
       holdfast operator replication promote
       holdfast operator replication promote -dr-operation-token=- < token.txt
     """
-    app.confirm("What the primary accepted and has not sent yet is not here, and will not count any more.", yes=yes)
+    app.confirm("What the primary accepted and has not sent yet is missing here until you re-apply it.", yes=yes)
     given: dict[str, Any] = {"force": True} if force else {}
     _change(app, "secondary/promote", given | _operation(dr_operation_token, performance), performance=performance)
 
@@ -206,6 +207,8 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
     with app.client() as client:
         both = client.logical.read(f"{_BASE}/status").data or {}
         kind = next((kind for kind, found in both.items() if found["mode"] == "secondary"), "")
+        if kind == "performance" and dr_operation_token and not both[kind]["whole"]:
+            kind = "dr"  # during a copy, it accepts an operation token only
         if kind:
             given = _operation(dr_operation_token, kind == "performance")
             client.logical.write(f"{_BASE}/{kind}/secondary/disable", given)
@@ -214,6 +217,9 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
                 if (client.logical.read(f"{_BASE}/{kind}/status").data or {})["mode"] == "primary":
                     client.logical.write(f"{_BASE}/{kind}/primary/disable", {})
     app.say("This cluster does not replicate any more.")
+
+
+replication.add_command(unsent)
 
 
 def _secondary_token(given: str | None, *, line: bool = False) -> str:
@@ -261,6 +267,8 @@ def _text(found: Mapping[str, Any]) -> str:
     facts: dict[str, object] = {"Mode": mode, "Epoch": found["epoch"]["number"]}
     if found["stop_writes_after_seconds"]:
         facts["Stops Writes After"] = f"{found['stop_writes_after_seconds']}s without a secondary"
+    if found.get("has_unsent"):
+        facts["Unsent Changes"] = "retained: see `holdfast operator replication unsent list`"
     if mode == "secondary":
         return pairs(facts | _secondary(found))
     if found["superseding"]:

@@ -59,6 +59,9 @@ _APART = (
 class RaftNode(RaftDriver):
     """One member of the cluster: `Consensus`. Arguments: see RaftDriver."""
 
+    amend: Callable[[Batch], Batch] | None = None
+    """Called with each batch before it is proposed, to add writes that must be atomic with it."""
+
     # Consensus
 
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
@@ -66,6 +69,8 @@ class RaftNode(RaftDriver):
         machine = self._running()
         if settled_at is not None and settled_at != machine.moment:
             return Conflicted(b"")
+        if self.amend is not None:
+            batch = self.amend(batch)
         encoded = admit(batch)
         future: asyncio.Future[Outcome] = self._loop.create_future()
         proposal = machine.propose(encoded, lambda result: settle(future, result), batch.written)

@@ -13,7 +13,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.ranges import Stored, digest_of
-from holdfast.cluster.replication.records import Bookmark, Standing
+from holdfast.cluster.replication.records import Bookmark, Mode, Standing
 from holdfast.cluster.replication.remote_primary import RemotePrimary
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Change, Put
@@ -50,6 +50,7 @@ class Copying:
         self._raft = raft
         self._primary = primary
         self._epoch, self._name = standing.epoch.id, standing.secondary_id
+        self._shared_epoch = standing.shared_epochs[-1].id if standing.mode is Mode.DR else ""
         self._first = FIRST_KEYS[standing.mode]
         self._progress = progress
         self._commit = commit
@@ -103,7 +104,7 @@ class Copying:
             self._latest = place
 
     async def _ask(self, name: str, question: wire.Compare | wire.Read, form: type[wire.M]) -> wire.M:
-        return await self._primary.ask(name, question, form)
+        return await self._primary.ask(name, replace(question, shared_epoch=self._shared_epoch), form)
 
     async def _take_keyring(self, compared: wire.Compared) -> None:
         revision, keyring = compared.keyring

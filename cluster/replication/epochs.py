@@ -5,7 +5,14 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Sequence
 
-from holdfast.cluster.replication.records import Epoch
+import msgspec
+from msgspec.structs import replace
+
+from holdfast.cluster.replication.records import Epoch, Mode, Promotion
+from holdfast.storage.keys import KeyClass
+
+ALL_SHARED = (KeyClass.SHARED.value,)
+"""The gaps of a promoted cluster whose filter is unknown."""
 
 EPOCHS_KEPT = 256
 """How many of the latest epochs a cluster remembers: as many promotions may pass while another one is away."""
@@ -45,3 +52,45 @@ def began_after(current: str, theirs: Sequence[Epoch]) -> int:
     """Up to which revision the epoch that followed `current` had everything of it."""
     ids = [epoch.id for epoch in theirs]
     return theirs[ids.index(current) + 1].after
+
+
+class Fork(msgspec.Struct, frozen=True):
+    """Where another history leaves this cluster's. The other side lacks every change after revision `after`, and every
+    record under the key prefixes `gaps`.
+
+    successor: the id of the other side's current epoch.
+    at_ms, synced_ms: as in Promotion, of the first promotion; 0 if unknown."""
+
+    successor: str
+    after: int
+    gaps: tuple[bytes, ...] = ()
+    at_ms: int = 0
+    synced_ms: int = 0
+
+
+def find_fork(ours: Sequence[Epoch], theirs: Sequence[Epoch], mode: Mode) -> Fork | None:
+    """The fork between two histories; None if they are the same or unrelated. mode: how this cluster will follow."""
+    our_ids, their_ids = [epoch.id for epoch in ours], [epoch.id for epoch in theirs]
+    common = next((epoch_id for epoch_id in reversed(our_ids) if epoch_id in their_ids), None)
+    if common is None or our_ids[-1] == their_ids[-1]:
+        return None
+    their_later = theirs[their_ids.index(common) + 1 :]
+    later = [*ours[our_ids.index(common) + 1 :], *their_later]
+    unknown = ALL_SHARED if mode is Mode.PERFORMANCE else ()
+    gaps = {gap for epoch in their_later for gap in (unknown if epoch.promotion is None else epoch.promotion.gaps)}
+    promotions = [epoch.promotion or Promotion(epoch.after, 0, 0) for epoch in later]
+    return Fork(
+        successor=their_ids[-1],
+        after=min(promotion.after for promotion in promotions),
+        gaps=tuple(sorted(gaps)),
+        at_ms=min(promotion.at_ms for promotion in promotions),
+        synced_ms=min(promotion.synced_ms for promotion in promotions),
+    )
+
+
+def for_announcement(epochs: Sequence[Epoch]) -> tuple[Epoch, ...]:
+    """The epochs as a promoted cluster announces them. A cluster that runs 0.2.0 ignores gaps and retains only what was
+    written after `Epoch.after`, so that is 0 up to the last promotion with gaps: it then retains everything."""
+    with_gaps = [index for index, epoch in enumerate(epochs) if epoch.promotion is not None and epoch.promotion.gaps]
+    last = max(with_gaps, default=-1)
+    return tuple(replace(epoch, after=0) if index <= last else epoch for index, epoch in enumerate(epochs))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 
 import msgspec
@@ -23,6 +24,7 @@ from holdfast.cluster.replication.records import (
     STANDING_KEY,
     Bookmark,
     Canary,
+    Mode,
     Site,
     Standing,
     decode,
@@ -49,6 +51,9 @@ WAIT_MS = 1000
 """How long a node of the primary waits for news before it answers that there are none."""
 
 COMMIT_S = 10.0
+
+ROLL_BACK_AFTER_S = 10.0
+"""How long a performance secondary waits for its primary during a copy before it rolls back and serves again."""
 
 KEPT_S = 30.0
 """How old a bookmark may become while nothing but places in the log go by."""
@@ -99,6 +104,7 @@ class Receiver:
         self._reached = 0
         self._advance = asyncio.Event()
         self._seen = 0  # the revision of the bookmark that this node goes on from
+        self._stalled_since_s: float | None = None  # the first failure since the last commit
         self.progress = Progress()
         self.canary: Canary | None = None
         """The latest one of the primary that this cluster has committed."""
@@ -124,6 +130,8 @@ class Receiver:
                 _log.warning("primary_trouble", message=str(trouble))
             self.progress.trouble = str(trouble)
             self.progress.state = "refused" if trouble.refused else "waiting"
+            if standing.mode is Mode.PERFORMANCE:
+                await self._roll_back_if_stalled()
             return IDLE_S if trouble.refused else TROUBLE_S
         except Overtaken:
             return TROUBLE_S
@@ -216,7 +224,26 @@ class Receiver:
         _log.info("replication_copies", primary=primary.site.name, node=primary.node)
         copying = Copying(self._raft, primary, standing, self.progress, self.commit, before=before)
         bookmark = await copying.run()
+        if bookmark.whole:
+            await self._forget_replaced()
         _log.info("replication_copied", index=bookmark.index, records=self.progress.received)
+
+    async def _roll_back_if_stalled(self) -> None:
+        """Abandon a copy that makes no progress, because this cluster cannot serve until the copy ends."""
+        now_s = self._runtime.monotonic()
+        if self._stalled_since_s is None:
+            self._stalled_since_s = now_s
+        if now_s - self._stalled_since_s < ROLL_BACK_AFTER_S:
+            return
+
+        async def commit(batch: Batch) -> None:
+            revision = await self._propose(batch)
+            if BOOKMARK_KEY in batch.written:
+                self._seen = revision
+
+        with suppress(Overtaken):
+            if await undo.roll_back(self._raft.state, self.bookmark, commit):
+                _log.warning("replication_copy_rolled_back", trouble=self.progress.trouble)
 
     # The feed
 
@@ -333,6 +360,7 @@ class Receiver:
         """Have this cluster do what the primary did, if nobody else went on meanwhile. Raises Overtaken, and what
         `propose` raises."""
         await self._follow_feature_level(FeatureLevel(place.feature_level), may_lower=bookmark.copying)
+        self._stalled_since_s = None
         keyring = self._raft.state.get(KEYRING_KEY)
         link = b"" if keyring is None else split_link(keyring.value)[0]
         changes = tuple(_linked(change, link) for change in changes) if link else tuple(changes)
@@ -359,6 +387,9 @@ class Receiver:
 
     async def _propose(self, batch: Batch) -> int:
         """Have a batch applied if the standing and the bookmark are those that this node has seen."""
+        standing = self._standings.following
+        if standing is None or standing.primary is None or standing.promoting:
+            raise Overtaken  # a rollback may be in progress
         seen = Precondition(STANDING_KEY, self._standings.revision), Precondition(BOOKMARK_KEY, self._seen)
         batch = replace(batch, preconditions=(*seen, *batch.preconditions))
         outcome = await self._raft.propose(batch, timeout_s=COMMIT_S)

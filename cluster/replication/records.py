@@ -39,13 +39,28 @@ class Mode(enum.Enum):
     PERFORMANCE = "performance"
 
 
+class Promotion(msgspec.Struct, frozen=True, array_like=True):
+    """What a cluster had when it was promoted.
+
+    after: as in Epoch, where it may be lowered for 0.2.0 (see `epochs.for_announcement`).
+    at_ms: the time of the promotion, in Unix milliseconds.
+    synced_ms: when the cluster was last known to be up to date; `at_ms` if that is unknown.
+    gaps: key prefixes that it lacked at every revision, because a filter may have excluded them."""
+
+    after: int
+    at_ms: int
+    synced_ms: int
+    gaps: tuple[bytes, ...] = ()
+
+
 class Epoch(msgspec.Struct, frozen=True, array_like=True):
     """The time of one primary. id: random, so that two promotions are told apart. after: the revision up to which it
-    had everything of the epoch before."""
+    had everything of the epoch before. promotion: None in the first epoch, and after 0.2.0 has stored the epoch."""
 
     number: int
     id: str
     after: int = 0
+    promotion: Promotion | None = None
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True):
@@ -150,6 +165,22 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
         if self.role is Role.SECONDARY:
             return self if self.mode is mode else None
         return self.upstream if self.upstream is not None and mode is Mode.PERFORMANCE else self
+
+    @property
+    def shared_epochs(self) -> tuple[Epoch, ...]:
+        """The history of the shared data: in a chain, that of the primary at the top."""
+        return (self.upstream or self).epochs
+
+    def known_sites(self) -> list[Site]:
+        """The clusters that may call this one: its primary, its secondaries, its siblings, and their heirs."""
+        following = self.following
+        others = () if following is None else following.siblings
+        sites = [site for one in (*self.secondaries, *others) for site in (one.site, *one.heirs)]
+        if following is not None and following.primary is not None:
+            sites.append(following.primary)
+        if following is not None and following.superseded is not None:
+            sites.append(following.superseded.site)
+        return sites
 
     def own_replicas(self) -> tuple[Secondary, ...]:
         """The secondaries that have everything of this cluster."""

@@ -11,11 +11,13 @@ import structlog
 
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.peer.remote import OtherClusters
-from holdfast.cluster.raft.consensus import Applied, Conflicted
+from holdfast.cluster.peer.tls import fingerprints
+from holdfast.cluster.raft.consensus import Applied, Conflicted, Outcome
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import wire
+from holdfast.cluster.replication import epochs, reapply, wire
 from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.canary import Canaries
+from holdfast.cluster.replication.deletions import DeletionJournal
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import Mode, Role, Site, Standing
@@ -80,6 +82,11 @@ class Replication:
             for name, step in loops.items()
         ]
         self._loops.append(LeaderLoop("replication epochs", self._settle, runtime=runtime, on_failure=on_failure))
+        self._deletions = DeletionJournal(raft, self.standings)
+        self._siblings_reached = 0
+        self._loops.append(LeaderLoop("deletion journal", self._tend_journal, runtime=runtime, on_failure=on_failure))
+        self.reapplier = reapply.Reapplier(raft, self.standings, self.receiver, self.source, self._commit_write)
+        network.serve_remote(reapply.CALL, self.reapplier.serve)
         for name, handler in self.source.calls.items():
             network.serve_remote(name, handler)
         network.serve_remote(wire.SUPERSEDE, self._superseded)
@@ -118,6 +125,19 @@ class Replication:
             authority=self._authority,
             nodes={member.node_id: member.cluster_address for member in members},
         )
+
+    @property
+    def has_primary_data(self) -> bool:
+        """False on a secondary that has not yet copied the data of its present primary's epoch."""
+        following, bookmark = self.standings.following, self.receiver.bookmark
+        if following is None:
+            return True
+        return following.superseded is None and bookmark is not None and bookmark.epoch == following.epoch.id
+
+    async def _commit_write(self, batch: Batch, *, timeout_s: float) -> Outcome:
+        self.check(batch)
+        proposer = self.shared_writes if self.standings.secondary else self._raft
+        return await proposer.propose(batch, timeout_s=timeout_s)
 
     def refuse(self) -> None:
         """Raise what a secondary answers to every request."""
@@ -180,18 +200,14 @@ class Replication:
                 self.source.begin()
             else:
                 self.source.end()
+        self._raft.amend = None if after is None else self._deletions.add_to
         self._trust(after)
         self.receiver.wake()
         self._on_change()
 
     def _trust(self, standing: Standing | None) -> None:
         """Let the nodes of the other clusters call that this one knows."""
-        following = None if standing is None else standing.following
-        known = () if standing is None else standing.secondaries
-        others = () if following is None else following.siblings  # of which one may be promoted
-        sites = [site for one in (*known, *others) for site in (one.site, *one.heirs)]
-        if following is not None and following.primary is not None:
-            sites.append(following.primary)  # once it was superseded and goes on, it learns so from who was promoted
+        sites = [] if standing is None else standing.known_sites()
         try:
             self._network.trust("\n".join(dict.fromkeys(site.authority for site in sites)))
         except (FailedPrecondition, ssl.SSLError) as error:
@@ -207,7 +223,14 @@ class Replication:
 
     async def _reported(self, reported: wire.Reported) -> None:
         """A secondary's leader heard from its primary."""
+        self._siblings_reached = reported.replicated
         await self.transitions.primary_says(reported)
+
+    async def _tend_journal(self) -> float:
+        received = self._siblings_reached if self.standings.secondary else self._raft.state.last_revision
+        return await self._deletions.step(
+            own_replicated=self.source.replicated_revision(), received_replicated=received
+        )
 
     # Epochs
 
@@ -236,7 +259,8 @@ class Replication:
         told = next((one for one in standing.secondaries if one.id == name), None)
         if told is None:
             return True  # it has come back by a token of its own
-        message = wire.Supersede(epochs=standing.epochs, site=self.site(), secondary=told.id, mode=told.mode)
+        history = epochs.for_announcement(standing.epochs)
+        message = wire.Supersede(epochs=history, site=self.site(), secondary=told.id, mode=told.mode)
         way = RemotePrimary(self._network, told.site, self._runtime.rng)
         try:
             for node in way.nodes:
@@ -269,10 +293,25 @@ class Replication:
             return wire.encode(wire.Proposed(revision, conflict=outcome.key))
         return wire.encode(wire.Proposed(revision, duplicate=outcome.response))
 
-    async def _superseded(self, _caller: str, payload: bytes) -> bytes:
+    async def _superseded(self, caller: str, payload: bytes) -> bytes:
         message = wire.decode(payload, wire.Supersede)
         status = self._raft.status()
         if status.leader_id != status.node_id or not status.ready:
             raise NotLeader("this node does not lead", details={"leader_id": status.leader_id})
+        self._check_known(caller, message.site)
         await self.transitions.superseded(message.site, message.epochs, message.secondary, message.mode)
         return wire.encode(wire.Accepted())
+
+    def _check_known(self, caller: str, site: Site) -> None:
+        """Reject a promoted cluster that this one does not replicate with. TLS alone accepts a revoked secondary
+        whose CA is also another secondary's."""
+        standing = self.standings.current
+        if standing is None:
+            return  # nothing to supersede
+        _, proven, authority = caller.rpartition("@")
+        known = (one for one in standing.known_sites() if one.cluster_id == site.cluster_id)
+        if not any(not proven or authority in fingerprints(one.authority) for one in known):
+            raise FailedPrecondition(
+                "the promoted cluster was revoked here, or never replicated with this cluster, so it does not supersede"
+                " it: run `revoke-secondary` at the promoted cluster to stop the announcement"
+            )

@@ -221,9 +221,17 @@ class Source:
                 head=self._head,
                 stop_writes_after_s=standing.stop_writes_after_s,
                 upstream=standing.upstream,
+                replicated=self.replicated_revision(),
                 siblings=tuple(one for one in standing.secondaries if one.id != asked.secondary),
             )
         )
+
+    def replicated_revision(self) -> int:
+        """The revision that all secondaries are known to have reached."""
+        standing = self._standings.current
+        reports = [self.heard.get(one.id) for one in (() if standing is None else standing.secondaries)]
+        revisions = (0 if heard is None else heard.report.revision for heard in reports)
+        return min(revisions, default=self._raft.state.last_revision)
 
     def _known(self, name: str, caller: str) -> tuple[Standing, Secondary]:
         standing = self._standings.current
@@ -244,6 +252,12 @@ class Source:
         check_secondary_level(asked.supported_level, self._raft.state.feature_level)
         if standing.epoch.id != asked.epoch:
             raise FailedPrecondition("another cluster was promoted since: this secondary belongs to another epoch")
+        if isinstance(asked, wire.Compare | wire.Read) and asked.shared_epoch not in (
+            "",
+            standing.shared_epochs[-1].id,
+        ):
+            # The secondary learns of the promotion with its next report, and retains its data before it copies.
+            raise Unavailable("this cluster now follows a promoted cluster: the copy starts after the next report")
         if self._raft.state.applied.index < index:
             raise Unavailable("this node has not come as far yet: ask another one")
         if not self._standings.whole:

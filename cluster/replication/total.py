@@ -30,7 +30,10 @@ class ReplicatedTotal:
             for key in changed:
                 if key < FIRST_KEY:
                     stored = self._raft.state.stored(key)
-                    self._own[key] = 0 if stored is None else record_hash(key, stored)
+                    if stored is None:
+                        self._own.pop(key, None)
+                    else:
+                        self._own[key] = record_hash(key, stored)
 
     def now(self) -> bytes:
         """The sum over what is applied."""

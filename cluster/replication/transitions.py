@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs, undo, unsent, wire
-from holdfast.cluster.replication.epochs import Verdict
+from holdfast.cluster.replication.epochs import Fork, Verdict
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import (
@@ -20,6 +20,7 @@ from holdfast.cluster.replication.records import (
     Epoch,
     Held,
     Mode,
+    Promotion,
     Role,
     Secondary,
     Site,
@@ -33,6 +34,7 @@ from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
     FailedPrecondition,
+    Sealed,
     Unavailable,
 )
 from holdfast.storage.batch import Batch, Put, Replicated
@@ -60,9 +62,16 @@ class Transitions(Secondaries):
         self._receiver = receiver
         self._reporter = reporter
         self._promotion = asyncio.Lock()
+        self.find_gaps: Callable[[], Awaitable[tuple[bytes, ...]]] | None = None
+        """Returns the key prefixes that a filter may have excluded here. Needs the keys; raises Sealed."""
 
     async def disable(self, mode: Mode = Mode.DR) -> None:
-        """Be no primary to secondaries of a kind, or no secondary for that. The data stays. Raises as `check_whole`."""
+        """Be no primary to secondaries of a kind, or no secondary for that. The data stays; an unfinished copy is
+        rolled back."""
+        following = self._standings.following
+        if following is not None and following.mode is mode and not self._standings.whole:
+            self._held(following, force=True)
+            await self.forget_primary(mode)
         standing = self._standings.current
         part = None if standing is None else standing.part(mode)
         if standing is None or part is None:
@@ -107,7 +116,29 @@ class Transitions(Secondaries):
         upstream: Standing | None = None,
     ) -> Standing:
         """Be a secondary of another cluster. taken_over: see there; what was here is replaced. upstream: of a primary
-        that is a performance secondary itself. One for performance keeps its own secondaries."""
+        that is a performance secondary itself. One for performance keeps its own secondaries. A secondary first retains
+        the data that the new primary's history lacks."""
+        async with self._promotion:
+            if taken_over.puts and self._keeps_replicas(mode):
+                raise FailedPrecondition(
+                    "that primary has other keys, and this cluster's own secondaries cannot follow it there: disable"
+                    " dr/primary here first, and invite them again afterwards"
+                )
+            if (part := self._standings.following) is not None:
+                await self._detach()
+                await self._retain_before_following(part, known, mode)
+            return await self._follow(site, known, name, taken_over, mode, upstream)
+
+    def _keeps_replicas(self, mode: Mode) -> bool:
+        """Whether this cluster remains a primary to its DR secondaries when it follows another cluster."""
+        standing = self._standings.current
+        if mode is not Mode.PERFORMANCE or standing is None:
+            return False
+        return standing.upstream is not None or bool(standing.own_replicas())
+
+    async def _follow(
+        self, site: Site, known: Sequence[Epoch], name: str, taken_over: Batch, mode: Mode, upstream: Standing | None
+    ) -> Standing:
         standing = Standing(
             role=Role.SECONDARY,
             epochs=tuple(known),
@@ -118,28 +149,34 @@ class Transitions(Secondaries):
             upstream=upstream,
         )
         before = self._standings.current
-        if mode is Mode.PERFORMANCE and before is not None and (before.upstream is not None or before.own_replicas()):
-            if taken_over.puts:
-                raise FailedPrecondition(
-                    "that primary has other keys, and this cluster's own secondaries cannot follow it there: disable"
-                    " dr/primary here first, and invite them again afterwards"
-                )
+        if before is not None and self._keeps_replicas(mode):
             standing = Standing(
                 role=Role.PRIMARY, epochs=before.epochs, secondaries=before.own_replicas(), upstream=standing
             )
         fence = self._fence(mode)
         puts = {put.key: put for put in (*fence.puts, *taken_over.puts)}
         restored_at = self._raft.state.restored_at
-        puts[BOOKMARK_KEY] = Put(
-            BOOKMARK_KEY, encode(Bookmark(epoch="", usable=not taken_over.puts, restored_at=restored_at))
-        )
+        bookmark = self._receiver.bookmark if self._standings.secondary else None
+        usable = not taken_over.puts and (bookmark is None or bookmark.usable)
+        puts[BOOKMARK_KEY] = Put(BOOKMARK_KEY, encode(Bookmark(epoch="", usable=usable, restored_at=restored_at)))
         kept = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
         return await self._store(standing, Batch(puts=kept, deletes=taken_over.deletes))
 
     async def forget_primary(self, mode: Mode) -> Standing:
-        """Be a secondary that waits to be given a primary."""
-        standing, part = self._secondary(mode)
-        return await self._store(standing.with_following(replace(part, primary=None)))
+        """Be a secondary that waits to be given a primary. An unfinished copy is rolled back."""
+        async with self._promotion:
+            self._secondary(mode)
+            return await self._detach()
+
+    async def _detach(self) -> Standing:
+        """Stop receiving from the primary, and roll back an unfinished copy."""
+        standing, part = self._standings.current, self._standings.following
+        assert standing is not None
+        assert part is not None
+        if part.primary is not None:
+            standing = await self._store(standing.with_following(replace(part, primary=None)))
+        await self._roll_back()
+        return standing
 
     async def promote(self, mode: Mode = Mode.DR, *, force: bool) -> Standing:
         """Be the primary. Where a copy is under way, the state before it is what counts. force: although that is none
@@ -147,16 +184,23 @@ class Transitions(Secondaries):
         async with self._promotion:
             _, part = self._secondary(mode)
             self._held(part, force=force)
+            synced_ms = self._synced_ms()
             await self._outwait(part)
             standing, part = self._secondary(mode)
             await self._store(standing.with_following(replace(part, promoting=True)))
-            return await self._become_primary()
+            return await self._become_primary(synced_ms)
 
     async def go_on_promoting(self) -> None:
         """Bring a promotion to its end that another leader has begun, or this one before it failed."""
         async with self._promotion:
             if (part := self._standings.following) is not None and part.promoting:
                 await self._become_primary()
+
+    def _synced_ms(self) -> int | None:
+        """When this secondary was last known to be up to date, in Unix milliseconds; None if that is unknown."""
+        if self._receiver.progress.current_s == float("-inf"):
+            return None
+        return self._runtime.now_ms() - int(self._receiver.lag_s * 1000)
 
     def _held(self, part: Standing, *, force: bool) -> Held:
         """What can be promoted here. Raises FailedPrecondition when there is nothing."""
@@ -172,7 +216,7 @@ class Transitions(Secondaries):
             )
         return held
 
-    async def _become_primary(self) -> Standing:
+    async def _become_primary(self, synced_ms: int | None = None) -> Standing:
         """Once it is stored that this cluster is promoted: from then on nothing that was on its way counts."""
         standing = self._standings.current
         part = None if standing is None else standing.following
@@ -180,15 +224,19 @@ class Transitions(Secondaries):
         assert part is not None
         held, mode = self._held(part, force=True), part.mode
         if held.behind:
-            await self._go_back(held.restored_at)
-        former = () if part.primary is None else (_former(part.primary, self._runtime.now_ms(), mode),)
+            await self._roll_back()
+        now_ms = self._runtime.now_ms()
+        promotion = Promotion(held.revision, now_ms, synced_ms or now_ms, await self._gaps(mode))
+        former = () if part.primary is None else (_former(part.primary, now_ms, mode),)
         since_ms = held.requests_since_ms
         left = [one for one in part.siblings if mode is Mode.DR or one.mode is mode]
         secondaries = {one.id: one for one in (*left, *standing.secondaries, *former)}
         own = () if part is standing else standing.epochs  # who followed those goes on with these
+        followed = {one.id for one in part.epochs}
+        *earlier, new = self._next((*(one for one in own if one.id not in followed), *part.epochs), after=held.revision)
         made = Standing(
             role=Role.PRIMARY,
-            epochs=self._next((*(one for one in own if one not in part.epochs), *part.epochs), after=held.revision),
+            epochs=(*earlier, replace(new, promotion=promotion)),
             secondaries=tuple(secondaries.values()),
             announce_to=tuple(one.id for one in (*former, *left) if secondaries[one.id] is one),
             requests_since_ms=self._raft.cluster_time_ms if since_ms is None else since_ms,
@@ -200,20 +248,28 @@ class Transitions(Secondaries):
         _log.warning("replication_promoted", epoch=made.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
 
-    async def _go_back(self, restored_at: int) -> None:
-        """Undo what a copy did that will not end."""
-        while True:
-            changes, names = undo.restoring_changes(self._raft.state)
-            if not names:
-                return
-            replicated = Replicated(tuple(changes), self._raft.state.last_revision, restored_at)
-            await self._commit(Batch(deletes=tuple(names), replicated=replicated))
+    async def _gaps(self, mode: Mode) -> tuple[bytes, ...]:
+        """The key prefixes that a filter may have excluded from this secondary."""
+        bookmark = self._receiver.current
+        if mode is Mode.DR or (bookmark is not None and bookmark.digest and not bookmark.extent):
+            return ()
+        try:
+            return epochs.ALL_SHARED if self.find_gaps is None else await self.find_gaps()
+        except Sealed:
+            return epochs.ALL_SHARED
+
+    async def _roll_back(self) -> None:
+        """Undo a copy that will not finish."""
+        await undo.roll_back(self._raft.state, self._receiver.bookmark, self._commit)
 
     def check_whole(self) -> None:
         """Raise Unavailable on a secondary while a copy is under way: what belongs together may not fit."""
         bookmark = self._receiver.bookmark
         if self._standings.secondary and bookmark is not None and not bookmark.whole:
-            raise Unavailable("this secondary is being sent a copy of its primary's state: try again in a moment")
+            raise Unavailable(
+                "this secondary is being sent a copy of its primary's state: try again in a moment. If the primary is"
+                " lost, `promote`, `update-primary` and `disable` work with an operation token, without -performance"
+            )
 
     async def _outwait(self, standing: Standing) -> None:
         """Wait until the old primary takes no writes any more, where it was to stop without this secondary."""
@@ -259,26 +315,37 @@ class Transitions(Secondaries):
         _log.warning("replication_superseded", by=site.name, epoch=theirs[-1].number, after=after)
 
     async def put_away(self) -> None:
-        """Keep what this cluster has and the new primary has not got, then follow that."""
-        part = self._standings.following
-        assert part is not None
-        pending = part.superseded
-        assert pending is not None
+        """Retain the data that the promoted cluster lacks, then follow that cluster."""
+        async with self._promotion:
+            part = self._standings.following
+            if part is None or (pending := part.superseded) is None:
+                return
+            await self._roll_back()
+            await self._retain_before_following(part, pending.epochs, pending.mode)
+            await self._follow(pending.site, pending.epochs, pending.secondary_id, Batch(), pending.mode, part.upstream)
+
+    async def _retain_before_following(self, part: Standing, theirs: Sequence[Epoch], mode: Mode) -> None:
+        end = None if part.upstream is None else FIRST_KEYS[Mode.PERFORMANCE]  # the shared data is with its primary
+        await self._retain(part.epoch, epochs.find_fork(part.epochs, theirs, mode), FIRST_KEYS[mode], end)
+
+    async def _retain(self, epoch: Epoch, fork: Fork | None, first: bytes, end: bytes | None) -> None:
+        """Retain the data between two keys that the other side of a fork lacks."""
+        if fork is None:
+            return
 
         async def write(puts: Sequence[Put]) -> None:
             await self._commit(Batch(puts=tuple(puts)))
 
         count = await unsent.put_away(
             self._raft.state,
-            epoch=part.epoch.id,
-            after=pending.after,
-            first=FIRST_KEYS[pending.mode],
-            end=None if part.upstream is None else FIRST_KEYS[Mode.PERFORMANCE],  # those are with its primary
+            epoch=epoch.id,
+            fork=fork,
+            first=first,
+            end=end,
             now_ms=self._runtime.now_ms(),
             write=write,
         )
         _log.warning("replication_kept_unsent", records=count)
-        await self.follow(pending.site, pending.epochs, pending.secondary_id, Batch(), pending.mode, part.upstream)
 
     async def forget_unsent(self) -> None:
         """Drop what was put away."""
@@ -297,6 +364,12 @@ class Transitions(Secondaries):
             return
         changed = replace(part, primary=said.site, stop_writes_after_s=said.stop_writes_after_s, siblings=said.siblings)
         if part.mode is Mode.DR:
+            if said.upstream is not None and part.shared_epochs[-1].id != said.upstream.epoch.id:
+                # The primary now follows a promoted cluster, and the next copy brings that cluster's shared data.
+                fork = epochs.find_fork(part.shared_epochs, said.upstream.epochs, Mode.PERFORMANCE)
+                await self._retain(part.shared_epochs[-1], fork, FIRST_KEYS[Mode.PERFORMANCE], None)
+                if self._standings.current != standing:
+                    return
             changed = replace(changed, upstream=said.upstream)
         if epochs.compare(part.epochs, said.epochs) is Verdict.NEWER:
             changed = replace(changed, epochs=said.epochs)
@@ -307,8 +380,8 @@ class Transitions(Secondaries):
 def _not_usable() -> FailedPrecondition:
     return FailedPrecondition(
         "this secondary never had a whole copy of its primary's state: see `holdfast operator replication status`. If"
-        " the primary is lost, nothing can be had from here: empty the nodes' data folders and begin anew, from a"
-        " snapshot if there is one"
+        " the primary is lost, this cluster has no data to serve: give it another primary with `update-primary`, or"
+        " empty the nodes' data folders and restore a snapshot"
     )
 
 

@@ -4,12 +4,13 @@ copied can go back to the state that it had, and be promoted with that."""
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 
 import msgspec
 
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.storage.batch import Change, Put
+from holdfast.cluster.replication.records import BOOKMARK_KEY, Bookmark, encode
+from holdfast.storage.batch import Batch, Change, Put, Replicated
 from holdfast.storage.decoding import decode_record
 from holdfast.storage.keys import cluster_key, frame, successor
 
@@ -45,6 +46,31 @@ def undo_records(state: StateMachine, changes: Iterable[Change]) -> Iterator[lis
                 puts, size = {}, 0
     if puts:
         yield list(puts.values())
+
+
+async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Callable[[Batch], Awaitable[None]]) -> bool:
+    """Restore the state from before an unfinished copy, and return whether there was one to restore. Nothing else may
+    commit changes of the primary meanwhile. After an interruption, either the rollback or a new copy can follow."""
+    if bookmark is None or not bookmark.usable or not (held := bookmark.held(state.restored_at)).behind:
+        return False
+    if not bookmark.copying:  # the feed must not continue on a partly restored state
+        await commit(Batch(puts=(Put(BOOKMARK_KEY, encode(msgspec.structs.replace(bookmark, copying=True))),)))
+    while True:
+        changes, saved = restoring_changes(state)
+        if not saved:
+            break
+        replicated = Replicated(tuple(changes), state.last_revision, state.restored_at)
+        await commit(Batch(deletes=tuple(saved), replicated=replicated))
+    restored = Bookmark(
+        epoch=held.epoch,
+        revision=held.revision,
+        restored_at=held.restored_at,
+        usable=True,
+        requests_since_ms=held.requests_since_ms,
+    )
+    replicated = Replicated((), state.last_revision, held.restored_at)
+    await commit(Batch(puts=(Put(BOOKMARK_KEY, encode(restored)),), replicated=replicated))
+    return True
 
 
 def restoring_changes(state: StateMachine) -> tuple[list[Change], list[bytes]]:

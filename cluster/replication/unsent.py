@@ -1,6 +1,6 @@
-"""What a cluster had that another one was promoted without: writes that a primary had accepted and not sent, or that
-only one of its secondaries got. Kept before it follows, for people to look through. The records are as they were
-stored, with the keyring that opens them."""
+"""The data that a cluster had and a promoted cluster lacked: writes and deletions that were not replicated in time, and
+mounts and namespaces that a filter excluded. A cluster retains it before it follows the promoted cluster, so that an
+operator can list and re-apply it. Records are retained as ciphertext, with the keyring that decrypts them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 import msgspec
 
 from holdfast.cluster.raft.state_machine import StateMachine
+from holdfast.cluster.replication.deletions import Deletion, deletions_after
+from holdfast.cluster.replication.epochs import Fork
+from holdfast.cluster.replication.extent import Extent
 from holdfast.cluster.replication.ranges import Stored
+from holdfast.cluster.replication.records import Filter
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import Corruption
 from holdfast.storage.batch import Put
@@ -23,64 +27,86 @@ READ_AT_ONCE = 500
 
 _NAME = "unsent/{:04x}.{:04x}"
 _PREFIX, _END = cluster_key("unsent/0000.0000")[:-9], cluster_key("unsent/ffff.ffff")
+_ENTRY_OVERHEAD_BYTES = 16
 
 
 class Part(msgspec.Struct, frozen=True):
-    """Some of the records. epoch: whose they are. keyring: as all clusters have it."""
+    """Up to about PART_BYTES of retained data.
+
+    epoch: the epoch in which the data was written.
+    keyring: the keyring record at the time.
+    fork: None in a part that 0.2.0 wrote."""
 
     epoch: str
     at_ms: int
     keyring: bytes
     records: tuple[Stored, ...]
+    deletions: tuple[Deletion, ...] = ()
+    fork: Fork | None = None
 
 
 async def put_away(
     state: StateMachine,
     *,
     epoch: str,
-    after: int,
+    fork: Fork,
     first: bytes,
     end: bytes | None,
     now_ms: int,
     write: Callable[[Sequence[Put]], Awaitable[None]],
 ) -> int:
-    """Keep the records between two keys that were written after a revision. Done again after a crash, it writes the
-    same. Returns how many there are."""
+    """Retain the records and deletions between two keys that the other side of a fork lacks, and return their number.
+    Idempotent, so it can be repeated after a crash."""
     keyring = state.get(KEYRING_KEY)
-    assert keyring is not None, "a primary has keys"
-    number = next((n for n, part in _numbered(state) if part.epoch == epoch), None)
-    if number is None:
-        number = max((n for n, _ in _numbered(state)), default=0) + 1
+    assert keyring is not None, "a cluster that replicates has keys"
+    earlier = {(part.epoch, part.fork): number for number, part in _numbered(state)}
+    number = earlier.get((epoch, fork), max(earlier.values(), default=0) + 1)
+    received = Extent(chosen=Filter(without=fork.gaps))
     records: list[Stored] = []
-    size, count, place = 0, 0, 0
+    deletions: list[Deletion] = []
+    size, count, position = 0, 0, 0
 
     async def flush() -> None:
-        nonlocal records, size, place
-        part = Part(epoch, now_ms, keyring.value, tuple(records))
-        await write([Put(cluster_key(_NAME.format(number, place)), msgspec.msgpack.encode(part))])
-        records, size, place = [], 0, place + 1
+        nonlocal size, position
+        part = Part(epoch, now_ms, keyring.value, tuple(records), tuple(deletions), fork)
+        await write([Put(cluster_key(_NAME.format(number, position)), msgspec.msgpack.encode(part))])
+        records.clear()
+        deletions.clear()
+        size, position = 0, position + 1
 
-    for number_read, (key, stored) in enumerate(state.stored_between(first, end)):
-        if number_read % READ_AT_ONCE == 0:
+    async def reserve(length: int) -> None:
+        nonlocal size, count
+        if size and size + length > PART_BYTES:
+            await flush()
+        size, count = size + length + _ENTRY_OVERHEAD_BYTES, count + 1
+
+    for scanned, (key, stored) in enumerate(state.stored_between(first, end)):
+        if scanned % READ_AT_ONCE == 0:
             await asyncio.sleep(0)  # the event loop has other work, too
-        if state.revision_of(stored) > after:
+        if state.revision_of(stored) > fork.after or not received.has(key):
+            await reserve(len(key) + len(stored))
             records.append((key, stored))
-            size += len(key) + len(stored)
-            count += 1
-            if size >= PART_BYTES:
-                await flush()
-    if records:
+    for deletion in deletions_after(state, fork.after):
+        if first <= deletion.key and (end is None or deletion.key < end):
+            await reserve(len(deletion.key))
+            deletions.append(deletion)
+    if size:
         await flush()
     return count
 
 
 def kept(state: StateMachine) -> Iterator[Part]:
-    """All that was kept, the oldest first. Raises Corruption."""
+    """All retained parts, oldest first. Raises Corruption."""
     return (part for _, part in _numbered(state))
 
 
+def exists(state: StateMachine) -> bool:
+    """Whether any data is retained."""
+    return next(state.stored_after(_PREFIX, _END), None) is not None
+
+
 def keys(state: StateMachine) -> list[bytes]:
-    """The keys of what was kept, to be deleted."""
+    """The keys of all retained parts."""
     return [key for key, _ in state.stored_after(_PREFIX, _END)]
 
 
@@ -89,4 +115,4 @@ def _numbered(state: StateMachine) -> Iterator[tuple[int, Part]]:
         try:
             yield int(key[-9:-5], 16), msgspec.msgpack.decode(stored[8:], type=Part)
         except MALFORMED:
-            raise Corruption("what was kept at a demotion does not parse: restore this node from its peers") from None
+            raise Corruption("the retained unsent data does not parse: restore this node from its peers") from None

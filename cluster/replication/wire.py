@@ -73,12 +73,14 @@ class Pulled(msgspec.Struct, frozen=True):
 
 
 class Compare(SecondaryRequest, frozen=True):
-    """The digests of the ranges after a key, of a state that has at least applied `index`."""
+    """The digests of the ranges after a key, of a state that has at least applied `index`.
+    shared_epoch: the id of the epoch that the secondary expects the shared data to be from; empty from 0.2.0."""
 
     secondary: str
     epoch: str
     after: bytes
     index: Count
+    shared_epoch: str = ""
 
 
 class Compared(msgspec.Struct, frozen=True):
@@ -94,13 +96,15 @@ class Compared(msgspec.Struct, frozen=True):
 
 
 class Read(SecondaryRequest, frozen=True):
-    """The records after a key and up to another; empty: to the last. index: see Compare."""
+    """The records after a key and up to another; empty: to the last. index: see Compare.
+    shared_epoch: see Compare."""
 
     secondary: str
     epoch: str
     after: bytes
     until: bytes
     index: Count
+    shared_epoch: str = ""
 
 
 class Records(msgspec.Struct, frozen=True):
@@ -151,7 +155,8 @@ class Report(msgspec.Struct, frozen=True):
 
 class Reported(msgspec.Struct, frozen=True):
     """stamp: to be sent back with the next report. epochs, site, upstream: of the primary. head: the newest entry there
-    is. siblings: the other secondaries."""
+    is. siblings: the other secondaries.
+    replicated: the revision that all secondaries have reached; 0 from 0.2.0."""
 
     stamp: float
     epochs: tuple[Epoch, ...]
@@ -160,6 +165,7 @@ class Reported(msgspec.Struct, frozen=True):
     stop_writes_after_s: int = 0
     upstream: Standing | None = None
     siblings: tuple[Secondary, ...] = ()
+    replicated: Count = 0
 
 
 class Supersede(msgspec.Struct, frozen=True):

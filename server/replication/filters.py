@@ -10,7 +10,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
 from holdfast.cluster.replication.records import Filter, Invitation, Secondary
 from holdfast.cluster.replication.replication import Replication
-from holdfast.core.mounts import mount_table
+from holdfast.core.mounts import MOUNTS_NAME, mount_table
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.scope import ROOT
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -109,6 +109,8 @@ class PathFilters:
             assert scope is not None
             if path:
                 found[barrier.physical(f"{_NAMESPACES}/{scope.uuid}")] = path
+            if await transaction.get(scope.shared(MOUNTS_NAME)) is None:
+                continue  # a filter excluded the namespace from this cluster before it was promoted
             for mount, what in (await mount_table(transaction, scope)).mounts.items():
                 found[barrier.physical(what.records(scope))] = path + mount
         return found

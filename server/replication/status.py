@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from holdfast.cluster.raft.consensus import ConsensusStatus
+from holdfast.cluster.replication import unsent
 from holdfast.cluster.replication.records import Mode, Role, Secondary, Site, Standing
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
@@ -40,6 +41,7 @@ def status_of(
         "epoch": {"number": standing.epoch.number, "id": standing.epoch.id},
         "stop_writes_after_seconds": standing.stop_writes_after_s,
     }
+    known["has_unsent"] = unsent.exists(replication.receiver.state)
     if mode is Mode.DR:
         known["merkle_root"] = replication.total.now().hex()
     if standing.role is Role.PRIMARY:

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
+import msgspec
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication import unsent
 from holdfast.cluster.replication.records import Mode, Standing
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
@@ -34,14 +36,17 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
 from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.filters import PathFilters
+from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.operation_token import CEREMONY_PATH, OperationTokens
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.server.replication.status import status_of
-from holdfast.server.replication.unsent_secrets import UnsentSecrets
+from holdfast.server.replication.unsent.service import UnsentChanges
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.join import Attempts
 from holdfast.server.sys.token_ceremony import TokenCeremony
 from holdfast.server.sys.unsent import UnsentPaths
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
 
 TTL_S_DEFAULT, TTL_S_MAX = 1800, 86_400
 """How long a secondary token can be used, in seconds."""
@@ -114,7 +119,15 @@ class ReplicationPaths:
         self._runtime = runtime
         self._attempts = Attempts(runtime.monotonic)
         self._filters = PathFilters(replication, consensus, lambda: seal.barrier)
-        self._unsent = UnsentPaths(replication, UnsentSecrets(raft, consensus, seal), event)
+        changes = UnsentChanges(
+            parts=lambda: unsent.kept(raft.state),
+            open_keyring=lambda stored: seal.with_root_key(lambda root_key: Keyring.unwrap(stored, root_key)),
+            begin=lambda: Transaction(consensus, seal.barrier),
+            commit=replication.reapplier.commit,
+            now=runtime.now,
+        )
+        self._unsent = UnsentPaths(replication, changes, event)
+        replication.transitions.find_gaps = self._gap_prefixes
         self._tokens = OperationTokens(consensus, lambda: seal.barrier, runtime)
         ceremony = GenerateRoot(
             consensus,
@@ -340,7 +353,7 @@ class ReplicationPaths:
                 "this cluster holds secrets, and all of them are replaced by the primary's: save a snapshot first"
                 f" (`holdfast operator raft snapshot save`), then confirm with the name of this cluster, {site.name!r}"
             )
-        return await self._take(ctx, token)
+        return await self._take(ctx, token, _mode(ctx))
 
     async def _holds_secrets(self) -> bool:
         for mounts in ("shared/mount", "local/mount"):
@@ -348,39 +361,51 @@ class ReplicationPaths:
                 return True
         return False
 
-    async def _take(self, ctx: ActionContext, token: SecondaryToken) -> Response:
-        standing = await self._enrolment.follow(token, _mode(ctx), ctx.data["primary_api_addr"])
-        return self._changed("following", standing, _mode(ctx))
+    async def _take(self, ctx: ActionContext, token: SecondaryToken, mode: Mode) -> Response:
+        standing = await self._enrolment.follow(token, mode, ctx.data["primary_api_addr"])
+        return self._changed("following", standing, mode)
 
     async def _public_key(self, ctx: ActionContext) -> Response:
         return Response(data={"secondary_public_key": await self._enrolment.public_key()})
 
-    async def _check_operation(self, ctx: ActionContext) -> None:
-        """Raise PermissionDenied where shares decide and did not; elsewhere a token was asked for already."""
-        mode, following = _mode(ctx), self._replication.standings.following
-        if following is not None and following.mode is not mode:
-            raise FailedPrecondition(f"this is a secondary for {following.mode.value}: use the paths of that")
+    async def _check_operation(self, ctx: ActionContext) -> Mode:
+        """Check the operation token, on the paths that take one, and return the kind of secondary to operate on.
+
+        A performance secondary cannot check its tokens during a copy, so it accepts an operation token then."""
+        mode, standings = _mode(ctx), self._replication.standings
+        actual = mode if standings.following is None else standings.following.mode
+        if actual is not mode and (mode is not Mode.DR or standings.whole):
+            raise FailedPrecondition(f"this is a secondary for {actual.value}: use the paths of that")
         if mode is Mode.DR:
             await self._tokens.check(ctx.data["dr_operation_token"])
+        return actual
 
     async def _promote(self, ctx: ActionContext) -> Response:
-        await self._check_operation(ctx)
-        standing = await self._replication.transitions.promote(_mode(ctx), force=ctx.data["force"])
-        return self._changed("promoted", standing, _mode(ctx))
+        mode = await self._check_operation(ctx)
+        standing = await self._replication.transitions.promote(mode, force=ctx.data["force"])
+        response, promotion = self._changed("promoted", standing, mode), standing.epoch.promotion
+        if promotion is not None and promotion.gaps:
+            gaps = await find_gaps(self._consensus, self._seal.barrier)
+            _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
+            response = msgspec.structs.replace(response, warnings=(*response.warnings, gaps.warning()))
+        return response
+
+    async def _gap_prefixes(self) -> tuple[bytes, ...]:
+        return (await find_gaps(self._consensus, self._seal.barrier)).prefixes
 
     async def _update(self, ctx: ActionContext) -> Response:
-        await self._check_operation(ctx)
+        mode = await self._check_operation(ctx)
         if not self._replication.standings.secondary:
             raise FailedPrecondition("this cluster is no secondary: enable that first")
         if not ctx.data["token"].strip():
-            return self._changed("alone", await self._replication.transitions.forget_primary(_mode(ctx)), _mode(ctx))
-        return await self._take(ctx, secondary_token.decode(ctx.data["token"]))
+            return self._changed("alone", await self._replication.transitions.forget_primary(mode), mode)
+        return await self._take(ctx, secondary_token.decode(ctx.data["token"]), mode)
 
     async def _leave(self, ctx: ActionContext) -> Response:
-        await self._check_operation(ctx)
+        mode = await self._check_operation(ctx)
         if not self._replication.standings.secondary:
             raise FailedPrecondition("this cluster is no secondary")
-        await self._replication.transitions.disable(_mode(ctx))
+        await self._replication.transitions.disable(mode)
         self._event("replication_disabled")
         return Response()
 

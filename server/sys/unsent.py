@@ -1,48 +1,75 @@
-"""`sys/replication/dr/unsent`: what this cluster had accepted as a primary and not sent before another was promoted."""
+"""`sys/replication/dr/unsent`: the data that this cluster had and a promoted cluster lacked."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 
 from holdfast.cluster.replication.replication import Replication
-from holdfast.core.plugin import Operation, PathSpec, Response
+from holdfast.core.plugin import Boolean, Field, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
-from holdfast.server.replication.unsent_secrets import UnsentSecrets
+from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.server.replication.unsent.service import UnsentChanges
+
+_PATH: dict[str, Field] = {"path": Text("Select only the changes at or below this path.", default="")}
+_FORCE: dict[str, Field] = {
+    "force": Boolean("Also re-apply changes that have a conflict. Requires `path`.", default=False)
+}
+
+_NOT_COPIED = (
+    "this cluster has not copied its new primary's data yet, so the unsent changes cannot be compared with it: see"
+    " `holdfast operator replication status`"
+)
 
 
 class UnsentPaths:
-    """event: takes the name and the members of an audit event."""
+    """event: takes the name and the fields of an audit event."""
 
-    def __init__(self, replication: Replication, secrets: UnsentSecrets, event: Callable[..., None]) -> None:
+    def __init__(self, replication: Replication, changes: UnsentChanges, event: Callable[..., None]) -> None:
         self._replication = replication
-        self._secrets = secrets
+        self._changes = changes
         self._event = event
 
     def paths(self) -> Sequence[PathSpec]:
-        """Below `sys/replication`."""
-        listed = {
-            Operation.READ: act(self._list, "List them."),
-            Operation.DELETE: act(self._forget, "Forget them."),
+        """The paths below `sys/replication`."""
+        operations = {
+            Operation.READ: act(self._list, "List the unsent changes.", _PATH),
+            Operation.UPDATE: act(self._apply, "Re-apply unsent changes at the primary.", _PATH | _FORCE),
+            Operation.DELETE: act(self._discard, "Permanently discard all unsent changes."),
         }
-        what = "that was written here and never sent, because another cluster was promoted."
         return [
-            PathSpec("dr/unsent", listed, f"Everything {what}", sudo=True),
+            PathSpec(
+                "dr/unsent", operations, "The changes that this cluster had and a promoted one lacked.", sudo=True
+            ),
             PathSpec(
                 "dr/unsent/{path...}",
-                {Operation.READ: act(self._read, "Read its newest version.")},
-                f"A secret {what}",
-                captures={"path": "The path of the secret, its mount first."},
+                {Operation.READ: act(self._read, "Read the newest unsent version of a KV secret.")},
+                "A secret that this cluster had and a promoted one lacked.",
+                captures={"path": "The path of the secret, starting with its namespace and mount."},
                 sudo=True,
             ),
         ]
 
     async def _list(self, ctx: ActionContext) -> Response:
-        return Response(data=await self._secrets.listed())
+        summary = await self._changes.summarize()
+        if not self._replication.has_primary_data:
+            return Response(data=summary | {"changes": None}, warnings=(_NOT_COPIED,))
+        return Response(data=summary | {"changes": await self._changes.list_changes(ctx.data["path"])})
 
     async def _read(self, ctx: ActionContext) -> Response:
-        return Response(data=await self._secrets.read(ctx.fields["path"]))
+        return Response(data=await self._changes.read_secret(ctx.fields["path"]))
 
-    async def _forget(self, ctx: ActionContext) -> Response:
+    async def _apply(self, ctx: ActionContext) -> Response:
+        path, force = ctx.data["path"], ctx.data["force"]
+        if force and not path.strip("/"):
+            raise InvalidArgument("force can overwrite newer data: select the changes with `path`", field="path")
+        if not self._replication.has_primary_data:
+            raise Unavailable(_NOT_COPIED)
+        result = await self._changes.apply(path, force=force)
+        self._event("unsent_applied", applied=len(result.applied), skipped=len(result.skipped))
+        return Response(data=asdict(result))
+
+    async def _discard(self, ctx: ActionContext) -> Response:
         await self._replication.transitions.forget_unsent()
         self._event("unsent_forgotten")
         return Response()

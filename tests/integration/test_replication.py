@@ -178,8 +178,10 @@ def test_what_the_old_primary_had_not_sent_is_kept_there_for_people_to_read(
         eventually(lambda: client.kv.get("myapp/db").data == {"password": "3"}, "london serves")
     paris.restart(paris.cluster.nodes)
     eventually(lambda: status(paris)["mode"] == "secondary" and status(paris)["whole"], "paris follows")
-    shown = paste(blocks("unsent").replace("london", "paris").replace("paris delete", "paris read -format=json"))
+    assert status(paris)["has_unsent"]
+    shown = paste(blocks("unsent").replace("london", "paris"))
     assert "secret/myapp/db" in shown
     assert "only in paris" in shown
-    paste("paris delete sys/replication/dr/unsent")
+    with london.client() as client:
+        assert client.kv.get("myapp/db").data == {"password": "only in paris"}
     assert "secret/myapp/db" not in paste("paris read sys/replication/dr/unsent")

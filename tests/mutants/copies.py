@@ -66,8 +66,8 @@ MUTANTS = (
         "unsent_is_thrown_away",
         "what an old primary had not sent is gone when it follows the other one",
         source("transitions"),
-        "            after=pending.after,\n",
-        "            after=self._raft.state.last_revision,\n",
+        "            fork=fork,\n",
+        "            fork=replace(fork, after=self._raft.state.last_revision),\n",
         (clusters("an_old_primary_that_comes_back_keeps_what_it_had_not_sent_and_follows"),),
     ),
     Mutant(

@@ -1,0 +1,120 @@
+"""`holdfast operator replication unsent`: the changes that this cluster had and a promoted cluster lacked."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
+from holdfast.client.cli.output import table
+from holdfast.client.replication import DR
+from holdfast.proto.errors import FailedPrecondition
+
+_UNSENT = f"{DR}/unsent"
+
+
+@click.group(cls=Group, context_settings=SETTINGS)
+def unsent() -> None:
+    """Recover the changes that this cluster had and a promoted cluster lacked.
+
+    Run these commands at the old primary, or at another secondary of it, with a token that has sudo.
+
+    \b
+    Examples:
+      holdfast operator replication unsent list
+      holdfast operator replication unsent apply
+    """
+
+
+@unsent.command("list", context_settings=SETTINGS)
+@click.argument("path", default="")
+@pass_app
+def list_changes(app: App, path: str) -> None:
+    """List the writes, deletions and revocations that the primary lacks, optionally only those at or below PATH.
+
+    \b
+    Examples:
+      holdfast operator replication unsent list
+      holdfast operator replication unsent list secret/myapp
+    """
+    with app.client() as client:
+        response = client.logical.read(_UNSENT, {"path": path} if path else None)
+    changes = (response.data or {}).get("changes")
+    if changes is None:
+        raise FailedPrecondition("; ".join(response.warnings) or "this cluster runs an older version: upgrade it")
+    app.show({"data": {"changes": changes}}, lambda: _table(changes) if changes else "No unsent changes.")
+
+
+@unsent.command(context_settings=SETTINGS)
+@click.argument("path")
+@pass_app
+def read(app: App, path: str) -> None:
+    """Print the newest unsent version of the KV secret at PATH.
+
+    \b
+    Example:
+      holdfast operator replication unsent read secret/myapp/db
+    """
+    found = app.read(f"{_UNSENT}/{path.strip('/')}")
+    app.show({"data": found}, lambda: json.dumps(found["data"], indent=2, ensure_ascii=False))
+
+
+@unsent.command(context_settings=SETTINGS)
+@click.argument("path", default="")
+@click.option("--force", is_flag=True, help="Also re-apply changes that have a conflict. Requires PATH.")
+@yes_option
+@pass_app
+def apply(app: App, path: str, force: bool, yes: bool) -> None:  # noqa: FBT001
+    """Re-apply unsent changes at the primary, optionally only those at or below PATH.
+
+    Changes that have a conflict are skipped and listed.
+
+    \b
+    Examples:
+      holdfast operator replication unsent apply
+      holdfast operator replication unsent apply -force secret/myapp/db
+    """
+    app.confirm("The unsent changes, including deletions and revocations, take effect at the primary.", yes=yes)
+    applied: list[Mapping[str, Any]] = []
+    while True:
+        result = app.write(_UNSENT, {"path": path, "force": force})
+        applied += result["applied"]
+        if not result["more"]:
+            break
+    skipped = result["skipped"]
+    summary = f"Changes re-applied: {len(applied)}. Skipped: {len(skipped)}."
+    app.show(
+        {"data": {"applied": applied, "skipped": skipped}},
+        lambda: f"{summary}\n\n{_table(skipped)}" if skipped else summary,
+    )
+
+
+@unsent.command(context_settings=SETTINGS)
+@yes_option
+@pass_app
+def discard(app: App, yes: bool) -> None:  # noqa: FBT001
+    """Permanently discard this cluster's unsent changes.
+
+    \b
+    Example:
+      holdfast operator replication unsent discard
+    """
+    app.confirm("Changes that have not been re-applied are permanently lost.", yes=yes)
+    with app.client() as client:
+        client.logical.delete(_UNSENT)
+    app.say("The unsent changes were discarded.")
+
+
+def _table(changes: Sequence[Mapping[str, Any]]) -> str:
+    rows: list[list[str]] = []
+    for change in changes:
+        status = f"{change['status']}: {change['reason']}" if change["reason"] else change["status"]
+        rows.append([change["path"], change["kind"], change["action"], status])
+        if change["kind"] != "policy":
+            rows += [[f"  {name}", "", action, ""] for name, action in change["records"].items()]
+            if (hidden := change["record_count"] - len(change["records"])) > 0:
+                rows.append([f"  and {hidden} more records", "", "", ""])
+    return table(["Path", "Kind", "Action", "Status"], rows)

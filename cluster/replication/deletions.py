@@ -1,0 +1,151 @@
+"""The deletion journal: which records were deleted at which revision, until every cluster that can be promoted has
+applied the deletion. A deleted record leaves no other trace, so without the journal a superseded cluster could not tell
+which deletions and revocations the promoted cluster lacks.
+
+A journal record is written in the batch that deletes. It is one of the cluster's own records and is not replicated.
+
+    key   = "deleted/own" or "deleted/received", then one segment: log index (8 bytes) and a hash of the value (8 bytes)
+    value = msgpack of a list of Deletion
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections import deque
+from collections.abc import Iterator, Sequence
+from itertools import islice, takewhile
+
+import msgspec
+import structlog
+
+from holdfast.cluster.raft.entries import encode_batch
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.raft.state_machine import StateMachine
+from holdfast.cluster.replication.backlog import FIRST_KEY
+from holdfast.cluster.replication.standings import Standings
+from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
+from holdfast.storage.decoding import decode_record
+from holdfast.storage.keys import cluster_key, frame, successor
+
+RECORDS_MAX = 200_000
+"""The size limit of each of the two journals, reached only while a secondary stays unreachable."""
+
+PRUNE_EVERY_S = 10.0
+COUNT_EVERY_STEPS = 60
+COMMIT_S = 10.0
+
+_OWN, _RECEIVED = cluster_key("deleted/own"), cluster_key("deleted/received")
+_PAGE = 1000
+_KEYS_PER_RECORD = 128
+"""Keys have at most 4,000 bytes, so a journal record always fits in a batch."""
+
+_REVISION_BYTES = 8
+_PUT_OVERHEAD_BYTES = 16
+
+_log = structlog.stdlib.get_logger(__name__)
+
+
+class Deletion(msgspec.Struct, frozen=True, array_like=True):
+    """One deleted record. revision: of the deletion; 0 in storage stands for the revision of the journal record."""
+
+    key: bytes
+    revision: int = 0
+
+
+def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
+    """The journaled deletions after a revision, of records that have not been written again. Raises Corruption."""
+    for prefix in (_OWN, _RECEIVED):
+        for _, stored in _records(state, prefix):
+            for deletion in _decode(stored):
+                if deletion.revision > revision and state.stored(deletion.key) is None:
+                    yield deletion
+
+
+class DeletionJournal:
+    """Writes and prunes the journal on the leader."""
+
+    def __init__(self, raft: RaftNode, standings: Standings) -> None:
+        self._raft = raft
+        self._standings = standings
+        self._deferred: deque[Put] = deque()
+        self._steps = 0
+
+    def add_to(self, batch: Batch) -> Batch:
+        """Add the journal records for a batch's deletions. If the batch has no space left, `step` writes them."""
+        standing = self._standings.current
+        if standing is None:
+            return batch
+        puts: list[Put] = []
+        if batch.deletes and standing.secondaries:
+            puts += self._encode(_OWN, [Deletion(key) for key in batch.deletes if key >= FIRST_KEY])
+        if batch.replicated is not None and standing.following is not None and standing.following.siblings:
+            # A deletion with revision 0 belongs to a copy or a rollback, not to a request.
+            changes = (change for change in batch.replicated.changes if change.revision)
+            received = [Deletion(key, change.revision) for change in changes for key in change.deletes]
+            puts += self._encode(_RECEIVED, received)
+        if not puts:
+            return batch
+        added = sum(len(put.key) + len(put.value) + _PUT_OVERHEAD_BYTES for put in puts)
+        if len(encode_batch(batch)) + added > MAX_BATCH_BYTES:
+            self._deferred.extend(puts)
+            return batch
+        return msgspec.structs.replace(batch, puts=(*batch.puts, *puts))
+
+    async def step(self, *, own_replicated: int, received_replicated: int) -> float:
+        """Write deferred records and prune the journal. Returns the time until the next step.
+
+        own_replicated: the revision that all of this cluster's secondaries have reached.
+        received_replicated: the revision that all secondaries of this cluster's primary have reached."""
+        if not self._raft.reign():
+            self._deferred.clear()
+            return PRUNE_EVERY_S
+        while self._deferred:
+            await self._raft.propose(Batch(puts=(self._deferred[0],)), timeout_s=COMMIT_S)
+            self._deferred.popleft()
+        self._steps += 1
+        for prefix, replicated in ((_OWN, own_replicated), (_RECEIVED, received_replicated)):
+            await self._prune(prefix, replicated)
+            if self._steps % COUNT_EVERY_STEPS == 1:
+                await self._enforce_limit(prefix)
+        return PRUNE_EVERY_S
+
+    def _encode(self, prefix: bytes, deletions: Sequence[Deletion]) -> Iterator[Put]:
+        index = self._raft.state.applied.index.to_bytes(8, "big")
+        for start in range(0, len(deletions), _KEYS_PER_RECORD):
+            value = msgspec.msgpack.encode(deletions[start : start + _KEYS_PER_RECORD])
+            yield Put(prefix + frame(index + hashlib.blake2b(value, digest_size=8).digest()), value)
+
+    async def _prune(self, prefix: bytes, replicated: int) -> None:
+        def obsolete(record: tuple[bytes, bytes]) -> bool:
+            return all(deletion.revision <= replicated for deletion in _decode(record[1]))
+
+        await self._delete(key for key, _ in takewhile(obsolete, _records(self._raft.state, prefix)))
+
+    async def _enforce_limit(self, prefix: bytes) -> None:
+        count = 0
+        for count, _ in enumerate(_records(self._raft.state, prefix), 1):
+            if count % _PAGE == 0:
+                await asyncio.sleep(0)
+        if count > RECORDS_MAX:
+            _log.warning(
+                "replication_deletion_journal_truncated",
+                records=count - RECORDS_MAX,
+                message="a secondary is far behind; if it is promoted, the oldest deletions cannot be listed as unsent:"
+                " reconnect it or revoke it",
+            )
+            await self._delete(key for key, _ in islice(_records(self._raft.state, prefix), count - RECORDS_MAX))
+
+    async def _delete(self, keys: Iterator[bytes]) -> None:
+        while page := tuple(islice(keys, _PAGE)):
+            await self._raft.propose(Batch(deletes=page), timeout_s=COMMIT_S)
+
+
+def _records(state: StateMachine, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+    return state.stored_between(prefix, successor(prefix))
+
+
+def _decode(stored: bytes) -> list[Deletion]:
+    revision = int.from_bytes(stored[:_REVISION_BYTES], "big")
+    deletions = decode_record(stored[_REVISION_BYTES:], list[Deletion], "a record of the deletion journal")
+    return [Deletion(deletion.key, deletion.revision or revision) for deletion in deletions]

@@ -1,0 +1,83 @@
+"""Commits re-applied unsent changes at the primary. A DR secondary needs a call of its own for that."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from holdfast.cluster.raft.consensus import Applied, Outcome
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication import wire
+from holdfast.cluster.replication.backlog import FIRST_KEY
+from holdfast.cluster.replication.receiver import Receiver
+from holdfast.cluster.replication.remote_primary import PrimaryTrouble
+from holdfast.cluster.replication.source import Source
+from holdfast.cluster.replication.standings import Standings
+from holdfast.proto.errors import FailedPrecondition, NoLeader, NotLeader, OutcomeUnknown, Unavailable, Unimplemented
+from holdfast.storage.batch import Batch
+
+CALL = "replication.reapply"
+COMMIT_S = 10.0
+
+
+class Reapplier:
+    """Both ends of the call. propose: commits a batch the way a request to this cluster does."""
+
+    def __init__(
+        self,
+        raft: RaftNode,
+        standings: Standings,
+        receiver: Receiver,
+        source: Source,
+        propose: Callable[..., Awaitable[Outcome]],
+    ) -> None:
+        self._raft = raft
+        self._standings = standings
+        self._receiver = receiver
+        self._source = source
+        self._propose = propose
+
+    async def commit(self, batch: Batch) -> bool:
+        """Commit a batch and wait until this cluster has the result. Returns False if a precondition failed."""
+        if not self._standings.closed:
+            return isinstance(await self._propose(batch, timeout_s=COMMIT_S), Applied)
+        proposed = await self._send(batch)
+        try:
+            async with asyncio.timeout(COMMIT_S):
+                await self._receiver.reached(proposed.revision)
+        except TimeoutError:
+            raise OutcomeUnknown(
+                "the primary's result has not been replicated back yet: list the changes again"
+            ) from None
+        return bool(proposed.applied)
+
+    async def serve(self, caller: str, payload: bytes) -> bytes:
+        """Commit a DR secondary's batch. That secondary holds every key and can supersede this cluster, so the call
+        gives it no new authority."""
+        request = wire.decode(payload, wire.Propose)
+        extent, batch = self._source.check(request, caller), request.batch
+        if extent.first != FIRST_KEY or batch.replicated is not None or not all(map(extent.has, batch.written)):
+            raise FailedPrecondition("this secondary may not write that")
+        outcome = await self._propose(batch, timeout_s=COMMIT_S)
+        if isinstance(outcome, Applied):
+            return wire.encode(wire.Proposed(outcome.revision, applied=outcome.revision))
+        return wire.encode(wire.Proposed(self._raft.state.last_revision))
+
+    async def _send(self, batch: Batch) -> wire.Proposed:
+        primary, standing = self._receiver.primary, self._standings.following
+        if primary is not None and standing is not None:
+            request = wire.Propose(standing.secondary_id, standing.epoch.id, batch, int(COMMIT_S * 1000))
+            for node in primary.leader_first:
+                try:
+                    proposed = await primary.ask_node(node, CALL, request, wire.Proposed, timeout_s=2 * COMMIT_S)
+                except PrimaryTrouble as trouble:
+                    if isinstance(trouble.error, Unimplemented):
+                        raise FailedPrecondition("the primary runs an older version: upgrade it first") from None
+                    if isinstance(trouble.error, OutcomeUnknown):
+                        raise trouble.error from None
+                    if trouble.may_have_arrived and not isinstance(trouble.error, NotLeader | NoLeader):
+                        raise FailedPrecondition(f"the primary rejected the change: {trouble}") from None
+                else:
+                    primary.leader = node
+                    return proposed
+        raise Unavailable("no node of the primary accepts writes: see `holdfast operator replication status`")

@@ -1,0 +1,57 @@
+"""Finds the mounts and namespaces that a cluster has no data for.
+
+A filter excludes whole mounts and namespaces, so these include everything that a filter withheld from a performance
+secondary, regardless of how the filter changed and of which version the primary ran."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.core.garbage_collection import scopes_after
+from holdfast.core.making_way import make_way
+from holdfast.core.mounts import MOUNTS_NAME, MountTable
+from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_PATH
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.transaction import Transaction
+
+_PATHS_SHOWN_MAX = 20
+
+
+@dataclass(frozen=True)
+class Gaps:
+    """paths: of the mounts and namespaces. prefixes: the physical keys that other clusters must retain. They include
+    the tables that name these mounts and namespaces, so that the data stays identifiable if an entry is removed."""
+
+    paths: tuple[str, ...]
+    prefixes: tuple[bytes, ...]
+
+    def warning(self) -> str:
+        """The warning for the operator who promoted the cluster."""
+        shown = ", ".join(self.paths[:_PATHS_SHOWN_MAX])
+        if len(self.paths) > _PATHS_SHOWN_MAX:
+            shown += f" and {len(self.paths) - _PATHS_SHOWN_MAX} more"
+        return (
+            f"This cluster has no data for {shown}, which a paths filter may have excluded. Clusters that have the data"
+            " retain it when they follow this one, but stop serving it. To restore it, run `holdfast operator"
+            " replication unsent apply` at the old primary or at one of its secondaries."
+        )
+
+
+async def find_gaps(consensus: Consensus, barrier: Barrier) -> Gaps:
+    """The gaps in the present state."""
+    txn = Transaction(consensus, barrier)
+    paths: list[str] = []
+    prefixes: set[str] = set()
+    for turn, scope in enumerate(await scopes_after(txn, None, NAMESPACES_MAX + 1), 1):
+        await make_way(turn)
+        record = await txn.get(scope.shared(MOUNTS_NAME))
+        if record is None:
+            paths.append(scope.path)
+            prefixes |= {scope.everything[0], TABLE_PATH}
+            continue
+        for path, mount in MountTable.decode(record).mounts.items():
+            if not mount.local and not await txn.list(mount.records(scope), limit=1):
+                paths.append(scope.path + path)
+                prefixes |= {mount.records(scope), scope.shared(MOUNTS_NAME)}
+    return Gaps(tuple(sorted(paths)), tuple(sorted(map(barrier.physical, prefixes))))

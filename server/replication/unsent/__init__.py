@@ -1,0 +1,1 @@
+"""Lists, reads and re-applies the data that a superseded cluster retained (`cluster/replication/unsent.py`)."""

@@ -1,0 +1,231 @@
+"""Groups retained records into changes, and names them by their API paths."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from datetime import datetime
+from functools import partial
+
+from holdfast.core.garbage_collection import scopes_after
+from holdfast.core.mounts import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTable
+from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
+from holdfast.core.scope import ROOT, Scope
+from holdfast.core.tokens import entries as token_entries
+from holdfast.core.tokens import store as tokens
+from holdfast.server.replication.unsent import credentials, tables
+from holdfast.server.replication.unsent.change import Change, Plan, plan_records
+from holdfast.server.replication.unsent.retained import Retained
+from holdfast.server.replication.unsent.secrets import META, RetainedSecret, belongs_to_a_secret
+from holdfast.storage.transaction import Transaction
+
+Planner = Callable[[Transaction], Awaitable[Plan | None]]
+
+_AREA = re.compile(r"((?:shared|local)/(?:ns/([^/]+)/)?(?:core/)?(mount/[^/]+|[^/]+))(?:/(.*))?", re.DOTALL)
+"""A storage path: its area (a mount, or a part of the core), namespace id, area name, and the path within the area."""
+
+
+class Catalog:
+    """The changes that were retained at one fork. Use `load`."""
+
+    def __init__(self, retained: Retained, now: datetime) -> None:
+        self._retained = retained
+        self._now = now
+        self._scopes: dict[str, Scope] = {}
+        self._namespaces: Namespaces | None = None
+        self._present_tables: dict[str, MountTable] = {}
+        self._retained_tables: dict[str, MountTable] = {}
+        self._mounts: dict[str, tuple[str, Mount]] = {}
+        self._areas: dict[tuple[str, str, str], list[str]] = defaultdict(list)
+
+    @classmethod
+    async def load(cls, retained: Retained, txn: Transaction, now: datetime) -> Catalog:
+        """Name the records by the present tables of mounts and namespaces, or else by the retained tables."""
+        catalog = cls(retained, now)
+        await catalog._load_tables(txn)
+        for path in retained.entries:
+            if (match := _AREA.fullmatch(path)) is not None:
+                catalog._areas[match[1], match[2] or "", match[3]].append(match[4] or "")
+        return catalog
+
+    async def _load_tables(self, txn: Transaction) -> None:
+        if (record := self._retained.value(TABLE_PATH)) is not None:
+            self._namespaces = Namespaces.decode(record)
+            for path, namespace in self._namespaces.by_path.items():
+                self._scopes[namespace.uuid] = Scope(namespace.id, namespace.uuid, path)
+        self._scopes |= {scope.uuid: scope for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1)}
+        for uuid, scope in self._scopes.items():
+            ours, present = self._retained.value(scope.shared(MOUNTS_NAME)), await txn.get(scope.shared(MOUNTS_NAME))
+            for stored, found in ((ours, self._retained_tables), (present, self._present_tables)):
+                if stored is not None:
+                    found[uuid] = MountTable.decode(stored)
+                    self._mounts |= {mount.uuid: (path, mount) for path, mount in found[uuid].mounts.items()}
+
+    def secrets(self) -> Iterator[tuple[str, RetainedSecret]]:
+        """The KV secrets that were written or deleted, by API path."""
+        for (area, namespace, name), paths in self._areas.items():
+            if self._is_kv(name):
+                yield from self._secrets(area, self._scope(namespace), name, paths)
+
+    def count_other_records(self) -> int:
+        """The number of written records that are neither metadata nor versions of KV secrets."""
+        return sum(
+            self._retained.entries[f"{area}/{path}" if path else area].ciphertext is not None
+            for (area, _, name), paths in self._areas.items()
+            for path in paths
+            if not (self._is_kv(name) and path.startswith((META, "versions/")))
+        )
+
+    async def changes(self, txn: Transaction) -> list[Change]:
+        """All changes. Namespaces and mounts come first, because the others depend on them."""
+        found: list[Change] = []
+        for (area, namespace, name), paths in self._areas.items():
+            scope = self._scope(namespace)
+            if name.startswith("mount/"):
+                found += self._of_mount(area, scope, name, paths)
+            elif name == "token":
+                found += await self._of_tokens(area, scope, paths, txn)
+            elif name == "lease":
+                found += self._of_leases(area, paths)
+            elif name not in (MOUNTS_NAME, TABLE_NAME, "versions"):  # the last is the history of node versions
+                found += self._of_core(area, scope, name, paths)
+        return [*self._of_namespaces(), *self._of_mount_tables(), *sorted(found, key=lambda change: change.path)]
+
+    def _scope(self, uuid: str) -> Scope:
+        return self._scopes.get(uuid) or Scope("", uuid, f"ns/{uuid}/")
+
+    def _mount_path(self, scope: Scope, name: str) -> str:
+        known = self._mounts.get(name.removeprefix("mount/"))
+        return scope.path + (f"{name}/" if known is None else known[0])
+
+    def _is_kv(self, name: str) -> bool:
+        known = self._mounts.get(name.removeprefix("mount/"))
+        return known is not None and known[1].type == "kv"
+
+    def _change(self, path: str, kind: str, plan: Planner) -> Change:
+        return Change(path, kind, self._retained.epoch, plan)
+
+    def _records(self, area: str, paths: list[str]) -> Planner:
+        return partial(plan_records, self._retained, f"{area}/", [f"{area}/{path}" if path else area for path in paths])
+
+    def _of_namespaces(self) -> Iterator[Change]:
+        if self._namespaces is None:
+            return
+        ours = {namespace.uuid: namespace for namespace in self._namespaces.by_path.values()}
+        scopes = sorted((scope for scope in self._scopes.values() if scope != ROOT), key=lambda scope: scope.path)
+        deleted = [
+            scope
+            for scope in reversed(scopes)
+            if scope.uuid not in ours
+            and (
+                scope.everything[0] in self._namespaces.dropping or scope.shared(MOUNTS_NAME) in self._retained.entries
+            )
+        ]
+        for scope in (*deleted, *(scope for scope in scopes if scope.uuid in ours)):
+            plan = partial(tables.plan_namespace, self._retained, scope, ours.get(scope.uuid))
+            yield self._change(f"sys/namespaces/{scope.path.removesuffix('/')}", "namespace", plan)
+
+    def _of_mount_tables(self) -> Iterator[Change]:
+        for namespace, table in self._retained_tables.items():
+            scope, present = self._scope(namespace), self._present_tables.get(namespace, table)
+            ours = {mount.uuid: path for path, mount in table.mounts.items()}
+            disabled = {mount.uuid: path for path, mount in present.mounts.items() if mount.uuid not in ours}
+            for uuid, path in (disabled | ours).items():
+                api_path = f"sys/{path}" if path.startswith(AUTH_PREFIX) else f"sys/mounts/{path}"
+                plan = partial(tables.plan_mount, self._retained, scope, table, uuid)
+                yield self._change(scope.path + api_path.removesuffix("/"), "mount", plan)
+
+    def _secrets(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[tuple[str, RetainedSecret]]:
+        mount_path = self._mount_path(scope, name)
+        for secret_name in (path.removeprefix(META) for path in paths if path.startswith(META)):
+            yield mount_path + secret_name, RetainedSecret(self._retained, f"{area}/", secret_name)
+
+    def _of_mount(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
+        """Each KV secret is a change. All other records are one change: only the engine knows how they relate."""
+        uuid = name.removeprefix("mount/")
+        if self._is_kv(name):
+            owners: set[str] = set()
+            guarded = any(path.startswith(("policy/", "rotation/")) for path in paths)
+            for api_path, secret in self._secrets(area, scope, name, paths):
+                if guarded and (metadata := secret.metadata) is not None:
+                    owners.add(metadata.id)
+                yield self._change(api_path, "secret", partial(self._plan_secret, scope, uuid, secret))
+            deleted = {path for path in paths if self._retained.entries[f"{area}/{path}"].ciphertext is None}
+            paths = [path for path in paths if not belongs_to_a_secret(path, owners, deleted=path in deleted)]
+        if paths:
+            plan = partial(self._plan_engine, scope, uuid, self._records(area, paths))
+            yield self._change(self._mount_path(scope, name), "engine", plan)
+
+    async def _plan_secret(self, scope: Scope, uuid: str, secret: RetainedSecret, txn: Transaction) -> Plan | None:
+        mount = await _present_mount(txn, scope, uuid)
+        plan = await secret.plan(txn, self._now, versioned=mount is None or mount.options.get("version") != "1")
+        return _require(plan, "mount", present=mount is not None)
+
+    async def _plan_engine(self, scope: Scope, uuid: str, planner: Planner, txn: Transaction) -> Plan | None:
+        return _require(await planner(txn), "mount", present=await _present_mount(txn, scope, uuid) is not None)
+
+    async def _plan_in_namespace(self, scope: Scope, planner: Planner, txn: Transaction) -> Plan | None:
+        return _require(await planner(txn), "namespace", present=await txn.get(scope.shared(MOUNTS_NAME)) is not None)
+
+    async def _of_tokens(self, area: str, scope: Scope, paths: list[str], txn: Transaction) -> list[Change]:
+        indexes: dict[str, list[str]] = defaultdict(list)
+        for path in paths:
+            if path.startswith("accessor/") and (value := self._retained.value(f"{area}/{path}")) is not None:
+                indexes[value.decode()].append(f"{area}/{path}")
+            elif path.startswith("child/"):
+                indexes[path.rpartition("/")[2]].append(f"{area}/{path}")
+        found: list[Change] = []
+        for token_hash in (path.removeprefix("id/") for path in paths if path.startswith("id/")):
+            path = f"{area}/id/{token_hash}"
+            if (record := self._retained.value(path) or await txn.get(path)) is None:
+                continue
+            entry = token_entries.decode(record)
+            access_key = f"{area}/access-key/{tokens.access_key_name(tokens.Known(token_hash, entry))}"
+            if access_key in self._retained.entries:
+                indexes[token_hash].append(access_key)
+            plan = partial(credentials.plan_token, self._retained, area, token_hash, indexes[token_hash])
+            api_path = f"{scope.path}auth/token/accessors/{entry.accessor}"
+            found.append(self._change(api_path, "token", partial(self._plan_in_namespace, scope, plan)))
+        if "salt" in paths:
+            found += self._of_core(area, scope, "token", ["salt"])
+        return found
+
+    def _of_leases(self, area: str, paths: list[str]) -> Iterator[Change]:
+        for lease_id in (path.removeprefix("entry/") for path in paths if path.startswith("entry/")):
+            plan = partial(credentials.plan_lease, self._retained, lease_id)
+            yield self._change(f"sys/leases/{lease_id}", "lease", plan)
+        if jobs := [path for path in paths if path == "generation" or path.startswith("job/")]:
+            yield self._change("sys/leases/revoke-prefix", "system", self._records(area, jobs))
+
+    def _of_core(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
+        """Policies, cubbyholes and the like are independent of each other. Any other area is one change."""
+        kind, api_path = _CORE_AREAS.get(name, ("system", f"sys/{name}/"))
+        groups: dict[str, list[str]] = defaultdict(list)
+        for path in paths:
+            groups[api_path.format(path=path, first=path.partition("/")[0])].append(path)
+        for group, members in groups.items():
+            plan = partial(self._plan_in_namespace, scope, self._records(area, members))
+            yield self._change(scope.path + group, kind, plan)
+
+
+_CORE_AREAS: Mapping[str, tuple[str, str]] = {
+    "policy": ("policy", "sys/policies/acl/{path}"),
+    "password-policy": ("policy", "sys/policies/password/{path}"),
+    "identity": ("identity", "identity/"),
+    "namespace": ("system", "sys/namespaces/{first}"),
+    "cubbyhole": ("system", "cubbyhole/{first}"),
+    "wrapping": ("system", "sys/wrapping/{first}"),
+}
+
+
+async def _present_mount(txn: Transaction, scope: Scope, uuid: str) -> Mount | None:
+    record = await txn.get(scope.shared(MOUNTS_NAME))
+    found = None if record is None else tables.find_mount(MountTable.decode(record), uuid)
+    return None if found is None else found[1]
+
+
+def _require(plan: Plan | None, container: str, *, present: bool) -> Plan | None:
+    if plan is not None and not present:
+        plan.blocked = f"its {container} is missing at the primary: re-apply that first"
+    return plan

@@ -1,0 +1,79 @@
+"""A change is the smallest group of retained records that can be re-applied without leaving the data inconsistent."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from holdfast.server.replication.unsent.retained import Retained
+from holdfast.storage.transaction import Transaction
+
+Action = Literal["write", "delete", "revoke"]
+
+CHANGED_AT_PRIMARY = "the primary has changed it since the promotion"
+MAYBE_CHANGED_AT_PRIMARY = "the primary has another value, which may be newer"
+MAYBE_REMOVED_AT_PRIMARY = "the primary may have removed it on purpose"
+
+
+@dataclass
+class Plan:
+    """How to re-apply a change to the present state.
+
+    conflict: why re-applying may undo a change at the primary; empty if it cannot.
+    blocked: why it cannot be re-applied at present; empty if it can.
+    writes: values by storage path, None to delete, in an order that is safe to split into several batches.
+    edit: further writes, made through the transaction.
+    records: the records of a change that has several, for display."""
+
+    action: Action
+    conflict: str = ""
+    blocked: str = ""
+    writes: dict[str, bytes | None] = field(default_factory=dict, repr=False)
+    edit: Callable[[Transaction], Awaitable[None]] | None = None
+    records: Mapping[str, Action] = field(default_factory=dict)
+
+    def put(self, path: str, value: bytes) -> None:
+        """Add a write."""
+        self.writes[path] = value
+
+    def delete(self, path: str) -> None:
+        """Add a deletion."""
+        self.writes[path] = None
+
+    @property
+    def status(self) -> str:
+        """`pending`, `conflict` or `blocked`."""
+        return "blocked" if self.blocked else "conflict" if self.conflict else "pending"
+
+
+@dataclass(frozen=True)
+class Change:
+    """path: the API path, with its namespace. plan: returns None if the present state already includes the change."""
+
+    path: str
+    kind: str
+    epoch: str
+    plan: Callable[[Transaction], Awaitable[Plan | None]]
+
+
+async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction) -> Plan | None:
+    """Copy records as they are, in the order in which they were written. prefix: left out of their displayed names.
+
+    A promotion re-encrypts every record, so a later revision does not prove that the primary changed the value."""
+    plan = Plan("write")
+    records: dict[str, Action] = {}
+    for path in sorted(paths, key=lambda path: retained.entries[path].revision):
+        value, present = retained.value(path), await txn.get(path)
+        if value != present:
+            plan.writes[path] = value
+            records[path.removeprefix(prefix)] = "delete" if value is None else "write"
+    if not plan.writes:
+        return None
+    revisions = txn.revisions
+    if any(revisions.get(txn.physical(path), 0) > retained.fork.after for path in plan.writes):
+        plan.conflict = MAYBE_CHANGED_AT_PRIMARY
+    if all(value is None for value in plan.writes.values()):
+        plan.action = "delete"
+    plan.records = records
+    return plan

@@ -1,0 +1,92 @@
+"""Decrypts retained data and indexes it by storage path."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from holdfast.cluster.replication.epochs import Fork
+from holdfast.cluster.replication.unsent import Part
+from holdfast.proto.errors import Corruption
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.keys import KeyClass, segment_at
+
+_REVISION_BYTES = 8
+_UNKNOWN_FORK = Fork(successor="", after=0)
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A retained write, or a deletion if `ciphertext` is None."""
+
+    key: bytes
+    revision: int
+    ciphertext: bytes | None
+    barrier: Barrier = field(repr=False)
+
+    @property
+    def value(self) -> bytes | None:
+        """The plaintext."""
+        return None if self.ciphertext is None else self.barrier.decrypt(self.key, self.ciphertext)
+
+
+@dataclass
+class Retained:
+    """Everything that was retained at one fork. entries: by storage path."""
+
+    epoch: str
+    fork: Fork
+    entries: dict[str, Entry] = field(default_factory=dict, repr=False)
+
+    def value(self, path: str) -> bytes | None:
+        """The retained plaintext at a storage path; None for a deletion, and if nothing was retained."""
+        entry = self.entries.get(path)
+        return None if entry is None else entry.value
+
+    def since_promotion(self, moment: datetime | None) -> bool:
+        """Whether a time is after the promotion. True for every time if the time of the promotion is unknown."""
+        return moment is not None and moment >= datetime.fromtimestamp(self.fork.at_ms / 1000, UTC)
+
+    def never_replicated(self, created: datetime) -> bool:
+        """Whether something was created too late to reach the promoted cluster, which therefore has not removed it."""
+        return bool(self.fork.synced_ms) and created >= datetime.fromtimestamp(self.fork.synced_ms / 1000, UTC)
+
+
+@asynccontextmanager
+async def open_retained(
+    parts: Iterable[Part], open_keyring: Callable[[bytes], Keyring]
+) -> AsyncIterator[list[Retained]]:
+    """The retained data by fork, oldest first. Values can be decrypted until the context exits."""
+    barriers: dict[bytes, Barrier] = {}
+    by_fork: dict[tuple[str, Fork], Retained] = {}
+    try:
+        for part in parts:
+            if part.keyring not in barriers:
+                barriers[part.keyring] = Barrier(open_keyring(part.keyring), bytes)
+            barrier, fork = barriers[part.keyring], part.fork or _UNKNOWN_FORK
+            entries = by_fork.setdefault((part.epoch, fork), Retained(part.epoch, fork)).entries
+            for key, stored in part.records:
+                revision = int.from_bytes(stored[:_REVISION_BYTES], "big")
+                entries[_path(barrier, key)] = Entry(key, revision, stored[_REVISION_BYTES:], barrier)
+            for deletion in part.deletions:
+                with suppress(Corruption):  # journaled before this cluster took over another primary's keys
+                    entries[_path(barrier, deletion.key)] = Entry(deletion.key, deletion.revision, None, barrier)
+            await asyncio.sleep(0)
+        yield list(by_fork.values())
+    finally:
+        for barrier in barriers.values():
+            barrier.close()
+
+
+def _path(barrier: Barrier, key: bytes) -> str:
+    """The storage path of a physical key."""
+    names, offset = [KeyClass(key[:1]).name.lower()], 1
+    while offset < len(key):
+        segment = segment_at(key, offset)
+        names += barrier.open_segments(key[:offset], [segment])
+        offset += len(segment)
+    return "/".join(names)

@@ -1,0 +1,185 @@
+"""Retained KV secrets. A secret is re-applied as a whole, so that its metadata never names a missing version."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, cast
+
+from msgspec.structs import replace
+
+from holdfast.core.plugin import StorageView
+from holdfast.engines.kv import records
+from holdfast.engines.kv.contents import Content, Form
+from holdfast.engines.kv.plain import decode_plain, is_plain
+from holdfast.engines.kv.secret import MountSettings, Secret
+from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan
+from holdfast.server.replication.unsent.retained import Retained
+from holdfast.storage.transaction import Transaction
+
+META = "meta/"
+
+
+@dataclass(frozen=True)
+class RetainedSecret:
+    """mount: the storage path of the mount, ending in "/". name: the secret's path within the mount."""
+
+    retained: Retained
+    mount: str
+    name: str
+
+    @property
+    def record(self) -> bytes | None:
+        """The metadata record; None if the secret was deleted."""
+        return self.retained.value(self.mount + META + self.name)
+
+    @property
+    def metadata(self) -> Secret | None:
+        """None if the secret was deleted."""
+        return records.secret_of(self.record)
+
+    @property
+    def revision(self) -> int:
+        """The revision of the change."""
+        return self.retained.entries[self.mount + META + self.name].revision
+
+    def body(self, secret: Secret, number: int) -> bytes | None:
+        """The data of a version; None if it was not retained."""
+        if secret.id:
+            return self.retained.value(self.mount + records.body_of(secret, number))
+        return decode_plain(self.record or b"").data
+
+    def read(self) -> dict[str, Any]:
+        """The newest version. Raises NotFound and FailedPrecondition."""
+        secret = self.metadata
+        if secret is None:
+            raise NotFound("the unsent change deleted this secret, so it has no data")
+        body = self.body(secret, secret.newest)
+        if body is None:
+            raise NotFound("the unsent change affects only the metadata of this secret")
+        version = secret.versions[secret.newest]
+        if version.key:
+            raise FailedPrecondition("this version is encrypted with a transit key: re-apply it, then read it")
+        data = Content(Form(version.form), body).as_object()
+        return {"data": data, "version": secret.newest, "epoch": self.retained.epoch}
+
+    async def plan(self, txn: Transaction, now: datetime, *, versioned: bool) -> Plan | None:
+        """versioned: whether the mount has versions at present."""
+        view, record, ours = txn.view(self.mount), self.record, self.metadata
+        present_record = await view.get(META + self.name)
+        if record == present_record:
+            return None
+        present = records.secret_of(present_record)
+        changed = present is not None and self._changed_at_primary(present, ours)
+        plan = Plan("delete" if ours is None else "write", conflict=CHANGED_AT_PRIMARY if changed else "")
+        if ours is None or record is None:
+            assert present is not None
+            self._remove(plan, present)
+        elif ours.id and not versioned:
+            plan.blocked = "the mount has no versions at the primary: run `holdfast kv enable-versioning` there first"
+        elif not ours.id and (present is None or not present.id):
+            plan.put(META + self.name, record)
+        elif ours.id and not changed and await self._is_complete(view, ours, present):
+            self._replace(plan, ours, present)
+        else:
+            plan.conflict = MAYBE_REMOVED_AT_PRIMARY if present is None else CHANGED_AT_PRIMARY
+            if not self._merge(plan, ours, present_record, await records.read_settings(view), now):
+                return None
+        plan.writes = {self.mount + path: value for path, value in plan.writes.items()}
+        return plan
+
+    def _changed_at_primary(self, present: Secret, ours: Secret | None) -> bool:
+        modified = _modified(present)
+        return self.retained.since_promotion(modified) or (ours is not None and modified > _modified(ours))
+
+    async def _is_complete(self, view: StorageView, ours: Secret, present: Secret | None) -> bool:
+        """Whether every record that our metadata names was either retained or is still present."""
+        for path in _dependencies(ours):
+            retained = self.retained.value(self.mount + path) is not None
+            if not retained and (present is None or await view.get(path) is None):
+                return False
+        return True
+
+    def _remove(self, plan: Plan, present: Secret) -> None:
+        if present.id:
+            records.remove(cast("StorageView", plan), self.name, present)  # which only deletes
+        else:
+            plan.delete(META + self.name)
+
+    def _replace(self, plan: Plan, ours: Secret, present: Secret | None) -> None:
+        needed = _dependencies(ours)
+        for path in needed:
+            if (value := self.retained.value(self.mount + path)) is not None:
+                plan.put(path, value)
+        plan.put(META + self.name, self.record or b"")
+        for path in _dependencies(present) if present is not None and present.id else ():
+            if path not in needed:
+                plan.delete(path)
+
+    def _merge(self, plan: Plan, ours: Secret, record: bytes | None, settings: MountSettings, now: datetime) -> bool:
+        """Add our versions after the primary's, and take over our deletions and settings. Returns whether that changes
+        anything."""
+        secret_id = ours.id or hashlib.blake2b(self.record or b"", digest_size=records.SECRET_ID_BYTES).hexdigest()
+        before = records.secret_of(record) or Secret(id=secret_id, created=ours.created, updated=ours.created)
+        if record is not None and is_plain(record):
+            before = replace(before, id=secret_id)
+            plan.put(records.body_of(before, 1), decode_plain(record).data)
+        merged, dropped = before, list[int]()
+        numbers = {version.created: number for number, version in before.versions.items()}
+        newest_common = max((n for n, version in ours.versions.items() if version.created in numbers), default=0)
+        for number, version in sorted(ours.versions.items()):
+            if (same := numbers.get(version.created)) is not None:
+                if version.destroyed:
+                    merged, destroyed = merged.with_destroyed([same])
+                    dropped += destroyed
+                elif version.deleted(now):
+                    merged = merged.with_deleted([same], now)
+            elif number > newest_common and not version.destroyed and (body := self.body(ours, number)) is not None:
+                merged, pruned = merged.with_version(merged.newest + 1, version, settings)
+                plan.put(records.body_of(merged, merged.newest), body)
+                dropped += pruned
+        if ours.id:
+            merged = merged.with_deletion(ours.deleted, ours.purged).with_settings(
+                max_versions=ours.max_versions,
+                cas_required=ours.cas_required,
+                delete_version_after_s=ours.delete_version_after_s,
+                custom_metadata=ours.custom_metadata,
+                description=ours.description,
+            )
+        if merged == before or not (merged.versions or record):
+            return False
+        if merged.purged is not None:
+            plan.put(records.purge_record(merged, merged.purged), self.name.encode())
+        plan.put(META + self.name, replace(merged, changed=now).encode())
+        for path in set(_dependencies(before)) - set(_dependencies(merged)):
+            plan.delete(path)
+        for number in dropped:
+            plan.delete(records.body_of(merged, number))
+        return True
+
+
+def belongs_to_a_secret(path: str, owners: set[str], *, deleted: bool) -> bool:
+    """Whether a record of a KV mount is covered by a secret's change. owners: the ids of the retained secrets."""
+    folder, _, rest = path.partition("/")
+    if folder in ("policy", "rotation"):  # these can also change without the metadata
+        return deleted or rest in owners
+    return folder in ("meta", "versions", "accessed", records.PURGE)
+
+
+def _modified(secret: Secret) -> datetime:
+    return max(secret.updated, secret.changed or secret.updated)
+
+
+def _dependencies(secret: Secret) -> Sequence[str]:
+    """The records that a versioned secret's metadata refers to."""
+    paths = [records.body_of(secret, number) for number in secret.stored_versions()]
+    if secret.guarded:
+        paths.append(f"policy/{secret.id}")
+    if secret.rotates:
+        paths.append(f"rotation/{secret.id}")
+    if secret.purged is not None:
+        paths.append(records.purge_record(secret, secret.purged))
+    return paths

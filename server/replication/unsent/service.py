@@ -1,0 +1,203 @@
+"""The operations on unsent changes."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import islice
+from typing import Any
+
+from holdfast.cluster.replication.unsent import Part
+from holdfast.core.making_way import make_way
+from holdfast.core.plugin.times import rfc3339
+from holdfast.proto.errors import Conflict, NotFound
+from holdfast.server.replication.unsent.catalog import Catalog
+from holdfast.server.replication.unsent.change import Change, Plan
+from holdfast.server.replication.unsent.retained import open_retained
+from holdfast.storage.batch import Batch
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
+
+APPLIED_MAX = 1000
+"""How many changes one request applies."""
+
+BATCH_CHANGES, BATCH_BYTES = 50, 512 * 1024
+ATTEMPTS = 5
+RECORDS_SHOWN_MAX = 100
+
+_RECORD_OVERHEAD_BYTES = 4096
+"""An upper bound on a record's key and envelope."""
+
+
+@dataclass
+class ApplyResult:
+    """more: whether the request stopped at APPLIED_MAX."""
+
+    applied: list[dict[str, Any]] = field(default_factory=list)
+    skipped: list[dict[str, Any]] = field(default_factory=list)
+    more: bool = False
+
+
+class UnsentChanges:
+    """parts: the retained data. begin: starts a transaction on the present state. commit: commits a batch at the
+    primary and returns whether its preconditions held."""
+
+    def __init__(
+        self,
+        *,
+        parts: Callable[[], Iterable[Part]],
+        open_keyring: Callable[[bytes], Keyring],
+        begin: Callable[[], Transaction],
+        commit: Callable[[Batch], Awaitable[bool]],
+        now: Callable[[], datetime],
+    ) -> None:
+        self._parts = parts
+        self._open_keyring = open_keyring
+        self._begin = begin
+        self._commit = commit
+        self._now = now
+
+    async def summarize(self) -> dict[str, Any]:
+        """The retained secrets and the number of other records, whether or not they have been re-applied."""
+        async with self._catalogs() as catalogs:
+            secrets = [
+                {
+                    "path": path,
+                    "version": metadata.newest,
+                    "updated": rfc3339(metadata.updated),
+                    "revision": secret.revision,
+                    "epoch": secret.retained.epoch,
+                }
+                for catalog in catalogs
+                for path, secret in catalog.secrets()
+                if (metadata := secret.metadata) is not None
+            ]
+            return {"secrets": secrets, "other_records": sum(catalog.count_other_records() for catalog in catalogs)}
+
+    async def list_changes(self, path: str = "") -> list[dict[str, Any]]:
+        """The changes at or below a path that the present state does not include."""
+        found: list[dict[str, Any]] = []
+        async with self._catalogs() as catalogs:
+            for turn, change in enumerate(await self._select(catalogs, path), 1):
+                await make_way(turn)
+                if (plan := await change.plan(self._begin())) is not None:
+                    found.append(_describe(change, plan))
+        return found
+
+    async def read_secret(self, path: str) -> dict[str, Any]:
+        """The newest retained version of a KV secret. Raises NotFound."""
+        async with self._catalogs() as catalogs:
+            for catalog in reversed(catalogs):
+                for secret_path, secret in catalog.secrets():
+                    if secret_path == path:
+                        return secret.read()
+        raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
+
+    async def apply(self, path: str = "", *, force: bool = False) -> ApplyResult:
+        """Re-apply the changes at or below a path. force: including those with a conflict. Idempotent."""
+        result = ApplyResult()
+        async with self._catalogs() as catalogs:
+            changes, position = await self._select(catalogs, path), 0
+            while position < len(changes) and len(result.applied) < APPLIED_MAX:
+                for _ in range(ATTEMPTS):
+                    if done := await self._apply_batch(changes[position : position + BATCH_CHANGES], result, force):
+                        position += done
+                        break
+                else:
+                    raise Conflict("the data keeps changing at the primary: list the changes, then apply them again")
+            result.more = position < len(changes)
+        return result
+
+    async def _apply_batch(self, changes: Sequence[Change], result: ApplyResult, force: bool) -> int:  # noqa: FBT001
+        """Re-apply as many changes as fit in a batch. Returns how many were handled; 0 if a precondition failed."""
+        txn = self._begin()
+        applied: list[dict[str, Any]] = []
+        skipped: list[dict[str, Any]] = []
+        handled = 0
+        for change in changes:
+            await make_way(handled + 1)
+            plan = await change.plan(txn)
+            if plan is not None and (plan.blocked or (plan.conflict and not force)):
+                skipped.append(_describe(change, plan))
+            elif plan is not None:
+                pages = _paginate(plan)
+                if handled and (len(pages) > 1 or txn.written_bytes + _size(pages[0]) > BATCH_BYTES):
+                    break
+                if len(pages) > 1:
+                    if not await self._commit_pages(pages, txn):
+                        return 0
+                    result.applied.append(_describe(change, plan))
+                    return 1
+                _write(txn, pages[0])
+                if plan.edit is not None:
+                    await plan.edit(txn)
+                applied.append(_describe(change, plan))
+            handled += 1
+        if txn.writes and not await self._commit(txn.batch()):
+            return 0
+        result.applied += applied
+        result.skipped += skipped
+        return handled
+
+    async def _commit_pages(self, pages: Sequence[dict[str, bytes | None]], planned: Transaction) -> bool:
+        """Commit a change that is too large for one batch, unless its records have changed since it was planned."""
+        for page in pages:
+            txn = self._begin()
+            for path in page:
+                if await txn.get(path) != await planned.get(path):
+                    return False
+            _write(txn, page)
+            if not await self._commit(txn.batch()):
+                return False
+        return True
+
+    async def _select(self, catalogs: Sequence[Catalog], path: str) -> list[Change]:
+        prefix = f"{path.strip('/')}/".lstrip("/")
+        changes = [change for catalog in catalogs for change in await catalog.changes(self._begin())]
+        return [change for change in changes if f"{change.path}/".startswith(prefix)]
+
+    @asynccontextmanager
+    async def _catalogs(self) -> AsyncIterator[list[Catalog]]:
+        async with open_retained(self._parts(), self._open_keyring) as forks:
+            yield [await Catalog.load(retained, self._begin(), self._now()) for retained in forks]
+
+
+def _describe(change: Change, plan: Plan) -> dict[str, Any]:
+    return {
+        "path": change.path,
+        "kind": change.kind,
+        "action": plan.action,
+        "status": plan.status,
+        "reason": plan.blocked or plan.conflict,
+        "records": dict(islice(plan.records.items(), RECORDS_SHOWN_MAX)),
+        "record_count": len(plan.records),
+        "epoch": change.epoch,
+    }
+
+
+def _paginate(plan: Plan) -> list[dict[str, bytes | None]]:
+    """A plan's writes in pages that each fit in a batch; at least one page."""
+    pages: list[dict[str, bytes | None]] = [{}]
+    size = 0
+    for path, value in plan.writes.items():
+        length = _size({path: value})
+        if size and size + length > BATCH_BYTES:
+            pages.append({})
+            size = 0
+        pages[-1][path] = value
+        size += length
+    return pages
+
+
+def _size(page: dict[str, bytes | None]) -> int:
+    return sum(_RECORD_OVERHEAD_BYTES + len(value or b"") for value in page.values())
+
+
+def _write(txn: Transaction, page: dict[str, bytes | None]) -> None:
+    for path, value in page.items():
+        if value is None:
+            txn.delete(path)
+        else:
+            txn.put(path, value)

@@ -1,0 +1,270 @@
+"""Promotion destroys nothing. In virtual time, without keys."""
+
+import asyncio
+from functools import partial
+
+import msgspec
+import pytest
+from support.two_clusters import ReplicatingCluster, clusters, copy, follow, in_step, role_of, secret_key, until
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication import deletions, epochs, undo, unsent
+from holdfast.cluster.replication.records import Epoch, Filter, Mode, Promotion, Role
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
+
+PERFORMANCE = Mode.PERFORMANCE
+PAYMENTS = secret_key("payments")
+
+
+def retained(cluster: ReplicatingCluster) -> dict[bytes, bytes | None]:
+    """The retained values by key; None for a deletion."""
+    parts = list(unsent.kept(cluster.nodes["a"].state))
+    written = {key: stored[8:] for part in parts for key, stored in part.records}
+    return {**written, **{deletion.key: None for part in parts for deletion in part.deletions}}
+
+
+def has(cluster: ReplicatingCluster, name: str) -> bool:
+    return cluster.parts["a"].standings.whole and cluster.nodes["a"].state.get(secret_key(name)) is not None
+
+
+def journaled(cluster: ReplicatingCluster) -> set[bytes]:
+    return {deletion.key for deletion in deletions.deletions_after(cluster.nodes["a"].state, 0)}
+
+
+async def delete(cluster: ReplicatingCluster, name: str, *puts: Put) -> None:
+    await (await cluster.leader()).propose(Batch(puts=puts, deletes=(secret_key(name),)), timeout_s=10)
+
+
+async def filter_payments(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:
+    await primary.write("payments", b"only copy")
+    await primary.write("common", b"1")
+    await follow(secondary, primary, PERFORMANCE)
+    await (await primary.leading()).transitions.filter(secondary.name, Filter(without=(PAYMENTS,)))
+    await until(lambda: has(secondary, "common") and not has(secondary, "payments"), "the filter applies")
+
+    async def find_gaps() -> tuple[bytes, ...]:
+        return (PAYMENTS,)
+
+    secondary.parts["a"].transitions.find_gaps = find_gaps
+
+
+async def interrupt_copy(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:
+    """Lose the primary while the secondary copies new values of the records that `fill(1500)` wrote."""
+    apart = {frozenset((primary.name, secondary.name))}
+    primary.world.cut |= apart
+    await asyncio.sleep(2)
+    for start in range(0, 1500, 500):
+        puts = tuple(Put(secret_key(f"{number}"), bytes(3000)) for number in range(start, start + 500))
+        await (await primary.leader()).propose(Batch(puts=puts), timeout_s=10)
+    primary.parts["a"].source.begin()
+    primary.world.cut -= apart
+    while secondary.parts["a"].standings.whole:  # noqa: ASYNC110 - finer than `until`, to stop mid-copy
+        await asyncio.sleep(0.001)
+    primary.world.cut |= apart
+    await asyncio.sleep(1)
+    assert not secondary.parts["a"].standings.whole
+
+
+def is_rolled_back(cluster: ReplicatingCluster) -> bool:
+    state = cluster.nodes["a"].state
+    if not cluster.parts["a"].standings.whole or undo.names(state):
+        return False
+    return set(state.values([secret_key(f"{number}") for number in range(1500)])) == {bytes(100)}
+
+
+@pytest.mark.parametrize("filter_removed", [False, True])
+def test_filtered_data_survives_on_the_old_primary_its_dr_secondary_and_a_sibling(filter_removed: bool) -> None:
+    virtual(partial(promote_filtered_secondary, filter_removed=filter_removed))()
+
+
+async def promote_filtered_secondary(*, filter_removed: bool) -> None:
+    async with clusters("L", "P", "R", "S") as (london, paris, rome, sibling):
+        await filter_payments(rome, london)
+        await copy(paris, london)
+        await follow(sibling, london, PERFORMANCE)
+        await until(lambda: has(sibling, "payments"), "the sibling has everything")
+        await asyncio.sleep(3)  # reports name the siblings
+        london.world.cut = {frozenset("LR")}
+        await asyncio.sleep(2)
+        if filter_removed:
+            await (await london.leading()).transitions.filter("R", Filter())
+        await (await rome.leading()).transitions.promote(PERFORMANCE, force=False)
+        await rome.write("new", b"1")
+        london.world.cut = set()
+        for cluster in (london, paris, sibling):
+            await until(lambda cluster=cluster: has(cluster, "new"), "it follows")  # type: ignore[misc]
+            assert not has(cluster, "payments")
+            assert retained(cluster) == {PAYMENTS: b"only copy"}, cluster.name
+
+
+@virtual
+async def test_a_dr_secondary_retains_filtered_data_even_if_it_could_copy_before_its_next_report() -> None:
+    async with clusters("L", "P", "R") as (london, paris, rome):
+        await filter_payments(rome, london)
+        await copy(paris, london)
+        reporter = paris.parts["a"].reporter
+        reporter.silence(0)
+        await (await rome.leading()).transitions.promote(PERFORMANCE, force=False)
+        await rome.write("new", b"1")
+        await until(lambda: has(paris, "new"), "paris follows")
+        assert retained(paris) == {PAYMENTS: b"only copy"}
+
+
+@virtual
+async def test_a_cluster_that_was_promoted_apart_retains_its_writes_when_it_is_given_another_primary() -> None:
+    async with clusters("A", "B", "C") as (a, b, c):
+        await a.write("common", b"1")
+        await copy(b, a)
+        await copy(c, a)
+        await asyncio.sleep(3)  # reports name the siblings
+        a.world.cut = {frozenset("AB"), frozenset("AC"), frozenset("BC")}
+        for cluster in (b, c):
+            await (await cluster.leading()).transitions.promote(force=False)
+        await c.write("x", b"only in C")
+        await (await c.leading()).transitions.demote()
+        await (await b.leading()).transitions.revoke("C")
+        a.world.cut -= {frozenset("BC")}
+        await copy(c, b)
+        assert retained(c) == {secret_key("x"): b"only in C"}
+
+
+def test_a_promotion_by_an_older_version_has_all_shared_data_retained() -> None:
+    ours = (Epoch(1, "a"),)
+    fork = epochs.find_fork(ours, (*ours, Epoch(2, "b", 7)), PERFORMANCE)
+    assert fork == epochs.Fork("b", 7, epochs.ALL_SHARED)
+
+
+def test_an_older_version_is_told_to_retain_everything_when_a_promoted_cluster_has_gaps() -> None:
+    class ReleasedEpoch(msgspec.Struct, array_like=True):
+        number: int
+        id: str
+        after: int = 0
+
+    history = (Epoch(1, "a"), Epoch(2, "b", 7, Promotion(7, 1, 1)), Epoch(3, "c", 9, Promotion(9, 2, 2, (PAYMENTS,))))
+    announced = epochs.for_announcement(history)
+    released = msgspec.msgpack.decode(msgspec.msgpack.encode(announced), type=list[ReleasedEpoch])
+    assert [epoch.after for epoch in released] == [0, 0, 0]
+    assert epochs.find_fork(history[:1], announced, PERFORMANCE) == epochs.Fork("c", 7, (PAYMENTS,), 1, 1)
+
+
+@virtual
+async def test_a_revoked_secondary_with_a_trusted_ca_supersedes_neither_the_primary_nor_a_sibling() -> None:
+    async with clusters("A", "B", "C") as (a, b, c):
+        await copy(b, a)
+        await copy(c, a)
+        await asyncio.sleep(3)  # reports name the siblings
+        await (await a.leading()).transitions.revoke("B")
+        await asyncio.sleep(3)
+        for name in "AC":
+            a.world.ends[name, "a"].trusted.add("B")  # as if B and C shared a CA
+        await (await b.leading()).transitions.promote(force=False)
+        await asyncio.sleep(20)
+        assert role_of(a.parts["a"]) is Role.PRIMARY
+        await a.write("later", b"1")
+        await in_step(c, a)
+
+
+@virtual
+async def test_a_performance_secondary_that_loses_its_primary_during_a_copy_serves_again_and_resumes_later() -> None:
+    async with clusters("A", "B") as (a, b):
+        await a.fill(1500)
+        await follow(b, a, PERFORMANCE)
+        await until(lambda: has(b, "1499") and is_rolled_back(b), "the first copy ends")
+        await interrupt_copy(b, a)
+        await until(lambda: is_rolled_back(b), "the copy is rolled back")
+        a.world.cut = set()
+        await a.write("later", b"1")
+        await until(lambda: has(b, "later"), "it follows again")
+        assert {await b.value(f"{number}") for number in range(1500)} == {bytes(3000)}
+
+
+@pytest.mark.parametrize("command", ["disable", "forget_primary", "follow", "superseded"])
+def test_leaving_a_primary_during_a_copy_rolls_the_copy_back(command: str) -> None:
+    virtual(partial(leave_primary_during_copy, command))()
+
+
+async def leave_primary_during_copy(command: str) -> None:
+    async with clusters("A", "B", "C") as (a, b, c):
+        await a.fill(1500)
+        await copy(b, a)
+        await copy(c, a)
+        await asyncio.sleep(3)  # reports name the siblings
+        a.world.cut = {frozenset("AC")}
+        await interrupt_copy(b, a)
+        transitions = (await b.leading()).transitions
+        if command == "disable":
+            await transitions.disable()
+        elif command == "forget_primary":
+            await transitions.forget_primary(Mode.DR)
+        else:
+            a.world.cut.add(frozenset("BC"))
+            standing = await (await c.leading()).transitions.promote(force=False)
+            if command == "follow":
+                await transitions.follow(c.parts["a"].site(), standing.epochs, "B", Batch())
+            else:
+                await transitions.superseded(c.parts["a"].site(), standing.epochs, "B")
+                await transitions.put_away()
+        assert is_rolled_back(b)
+
+
+@virtual
+async def test_an_unfinished_first_copy_does_not_become_promotable_with_another_primary() -> None:
+    async with clusters("A", "B") as (a, b):
+        site, history = a.parts["a"].site(), (Epoch(1, "a"),)
+        transitions = (await b.leading()).transitions
+        await transitions.follow(site, history, "B", Batch(puts=(Put(b"c\x00\x01k", b"other keys"),)))
+        await transitions.follow(site, history, "B", Batch())
+        with pytest.raises(FailedPrecondition, match="never had a whole copy"):
+            await transitions.promote(force=True)
+
+
+@virtual
+async def test_unsent_deletions_are_retained_by_the_old_primary_after_a_restart_and_by_a_sibling() -> None:
+    async with clusters("A", "B", "C") as (a, b, c):
+        for name in ("sent", "unsent", "written again", "in a full batch"):
+            await a.write(name, b"1")
+        await copy(b, a)
+        await copy(c, a)
+        await delete(a, "sent")
+        await in_step(b, a)
+        await asyncio.sleep(3)  # reports name the siblings
+        a.world.cut = {frozenset("AB")}
+        await asyncio.sleep(2)
+        await delete(a, "unsent")
+        await delete(a, "written again")
+        await a.write("written again", b"2")
+        large = Put(secret_key("large"), bytes(MAX_BATCH_BYTES - 100))
+        await delete(a, "in a full batch", large)
+        await in_step(c, a)
+        await asyncio.sleep(3 * deletions.PRUNE_EVERY_S)
+        await delete(a, "large")
+        await in_step(c, a)
+        await a.kill("a")
+        await (await b.leading()).transitions.promote(force=False)
+        await a.start("a")
+        a.world.cut = set()
+        expected = {secret_key(name): None for name in ("unsent", "in a full batch", "large")}
+        for cluster in (a, c):
+            await in_step(cluster, b)
+            assert retained(cluster) == {**expected, secret_key("written again"): b"2"}, cluster.name
+
+
+@virtual
+async def test_the_deletion_journal_is_pruned_when_all_secondaries_have_the_deletion_and_has_a_size_limit() -> None:
+    async with clusters("A", "B", "C") as (a, b, c):
+        await copy(b, a)
+        await copy(c, a)
+        await asyncio.sleep(3)  # reports name the siblings
+        a.world.cut = {frozenset("AB")}
+        await asyncio.sleep(2)
+        for name in "xyz":
+            await delete(a, name)
+        await asyncio.sleep(3 * deletions.PRUNE_EVERY_S)
+        assert journaled(a) == journaled(c) == {secret_key(name) for name in "xyz"}
+        with pytest.MonkeyPatch.context() as patched:
+            patched.setattr(deletions, "RECORDS_MAX", 1)
+            patched.setattr(deletions, "COUNT_EVERY_STEPS", 2)
+            await until(lambda: journaled(a) == {secret_key("z")}, "the oldest records are dropped")
+        a.world.cut = set()
+        await until(lambda: not journaled(a) and not journaled(c), "the journals are pruned")

@@ -1,0 +1,252 @@
+"""Unsent changes are listed by their API paths and re-applied, with the real core and engines."""
+
+from __future__ import annotations
+
+import secrets
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode, settled
+
+from holdfast.cluster.raft.consensus import Applied
+from holdfast.cluster.replication.deletions import Deletion
+from holdfast.cluster.replication.epochs import Fork
+from holdfast.cluster.replication.unsent import Part
+from holdfast.core.leases import store as leases
+from holdfast.core.leases.entries import LeaseEntry
+from holdfast.engines.transit import TransitEngine
+from holdfast.proto.errors import NotFound, Unauthenticated
+from holdfast.server.replication.gaps import find_gaps
+from holdfast.server.replication.unsent.service import UnsentChanges
+from holdfast.storage.batch import Batch, Put
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
+
+ROOT_KEY = bytes(32)
+KV2 = {"type": "kv", "options": {"version": "2"}}
+POLICY = {"policy": 'path "secret/*" { capabilities = ["read"] }'}
+
+
+class Failover:
+    """An old primary, `london`, and the cluster that `promote` creates from its state, `paris`."""
+
+    def __init__(self, london: CoreNode) -> None:
+        self.london = london
+        self.keyring = london.barrier.keyring.wrap(ROOT_KEY)
+        self.paris = CoreNode(keyring=Keyring.unwrap(self.keyring, ROOT_KEY), engines=[TransitEngine()])
+
+    @classmethod
+    async def start(cls) -> Failover:
+        return cls(await CoreNode(engines=[TransitEngine()]).bootstrap())
+
+    async def promote(self, *, without: tuple[bytes, ...] = ()) -> None:
+        """Every record of paris gets a later revision, as after the re-encryption that follows a promotion."""
+        london, paris = self.london, self.paris
+        after = paris.consensus.applied_index = london.consensus.applied_index
+        self.before = set(london.consensus.records)
+        for key, record in london.consensus.records.items():
+            if not key.startswith(without):
+                await self.commit(Batch(puts=(Put(key, record.value),)))
+        self.gaps = await find_gaps(paris.consensus, paris.barrier)
+        now_ms = int(london.time + 1) * 1000
+        self.fork = Fork("paris", after, self.gaps.prefixes if without else (), now_ms, now_ms)
+        paris.token, paris.time, london.time = london.token, london.time + 20, london.time + 10
+
+    async def commit(self, batch: Batch) -> bool:
+        return isinstance(await self.paris.consensus.propose(batch, timeout_s=1), Applied)
+
+    def parts(self) -> list[Part]:
+        """One part for each record, so that related records are never in the same part."""
+        records, fork = self.london.consensus.records, self.fork
+        parts = [
+            Part("london", 0, self.keyring, ((key, record.revision.to_bytes(8, "big") + record.value),), (), fork)
+            for key, record in records.items()
+            if record.revision > fork.after or key.startswith(fork.gaps)
+        ]
+        deletions = tuple(Deletion(key, fork.after + 1) for key in self.before - records.keys())
+        return [*parts, Part("london", 0, self.keyring, (), deletions, fork)]
+
+    @property
+    def unsent(self) -> UnsentChanges:
+        return UnsentChanges(
+            parts=self.parts,
+            open_keyring=lambda stored: Keyring.unwrap(stored, ROOT_KEY),
+            begin=lambda: Transaction(self.paris.consensus, self.paris.barrier),
+            commit=self.commit,
+            now=self.paris.runtime.now,
+        )
+
+    async def listed(self) -> dict[str, str]:
+        return {one["path"]: f"{one['action']} {one['status']}" for one in await self.unsent.list_changes()}
+
+
+async def put(node: CoreNode, path: str, value: str) -> None:
+    node.time += 0.001
+    mount, _, name = path.rpartition("/")
+    await node.ask("update", f"{mount}/data/{name}", {"data": {"a": value}})
+
+
+async def get(node: CoreNode, path: str, **parameters: Any) -> Any:
+    mount, _, name = path.rpartition("/")
+    return (await node.ask("read", f"{mount}/data/{name}", parameters))["data"]["a"]
+
+
+async def test_writes_deletions_and_revocations_are_listed_and_reapplied() -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await london.ask("update", "sys/mounts/v1", {"type": "kv", "options": {"version": "1"}})
+    await london.ask("update", "sys/mounts/transit", {"type": "transit"})
+    await put(london, "secret/gone", "1")
+    await put(london, "secret/updated", "1")
+    stolen = await london.auth("auth/token/create", {"policies": ["default"]})
+    await sites.promote()
+    await london.ask("update", "auth/token/revoke", {"token": stolen["client_token"]})
+    issued = await london.auth("auth/token/create", {"policies": ["default"]})
+    await london.ask("delete", "secret/metadata/gone")
+    await put(london, "secret/updated", "2")
+    await london.ask("update", "v1/x", {"a": "1"})
+    await london.ask("update", "transit/keys/orders")
+    ciphertext = (await london.ask("update", "transit/encrypt/orders", {"plaintext": "aGk="}))["ciphertext"]
+    await london.ask("update", "sys/policies/acl/reader", POLICY)
+    await london.ask("update", "sys/namespaces/team")
+    await london.ask("update", "team/sys/mounts/kv", KV2)
+    await put(london, "team/kv/x", "1")
+    await paris.ask("update", "sys/mounts/newer", KV2)
+
+    listed = await sites.listed()
+    assert listed.items() >= {
+        (f"auth/token/accessors/{stolen['accessor']}", "revoke pending"),
+        (f"auth/token/accessors/{issued['accessor']}", "write pending"),
+        ("secret/gone", "delete pending"),
+        ("secret/updated", "write pending"),
+        ("v1/x", "write pending"),
+        ("transit/", "write pending"),
+        ("sys/policies/acl/reader", "write pending"),
+        ("sys/namespaces/team", "write pending"),
+        ("team/kv/x", "write blocked"),
+    }
+    assert "sys/mounts/newer" not in listed
+    assert "orders" in str(await sites.unsent.list_changes("transit"))
+    assert (await sites.unsent.read_secret("v1/x"))["data"] == {"a": "1"}
+    assert (await sites.unsent.read_secret("secret/updated"))["data"] == {"a": "2"}
+
+    assert not (await sites.unsent.apply()).skipped
+    assert await sites.listed() == {}
+    with pytest.raises(Unauthenticated):
+        await paris.ask("read", "auth/token/lookup-self", token=stolen["client_token"])
+    await paris.ask("read", "auth/token/lookup-self", token=issued["client_token"])
+    with pytest.raises(NotFound):
+        await get(paris, "secret/gone")
+    assert [await get(paris, "secret/updated", version=number) for number in (1, 2)] == ["1", "2"]
+    assert await paris.ask("read", "v1/x") == {"a": "1"}
+    assert (await paris.ask("update", "transit/decrypt/orders", {"ciphertext": ciphertext}))["plaintext"] == "aGk="
+    assert await get(paris, "team/kv/x") == "1"
+    await put(paris, "newer/x", "1")
+
+
+async def test_a_change_that_may_undo_one_at_the_primary_needs_force_and_a_secret_is_then_merged() -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    for name in ("both", "deleted-here", "deleted-there"):
+        await put(london, f"secret/{name}", "base")
+    await london.ask("update", "sys/policies/acl/reader", POLICY)
+    await london.ask("update", "sys/mounts/old", KV2)
+    token = await london.token_by("auth/token/create", {"policies": ["default"], "ttl": "1h"})
+    await sites.promote()
+    await put(london, "secret/both", "london")
+    await london.ask("update", "secret/destroy/both", {"versions": [1]})
+    await put(london, "secret/deleted-there", "london")
+    await london.ask("delete", "secret/metadata/deleted-here")
+    await london.ask("delete", "sys/policies/acl/reader")
+    await london.ask("delete", "sys/mounts/old")
+    await london.ask("update", "auth/token/renew", {"token": token})
+    await put(paris, "secret/both", "paris")
+    await put(paris, "secret/deleted-here", "paris")
+    await paris.ask("delete", "secret/metadata/deleted-there")
+    await paris.ask("update", "auth/token/revoke", {"token": token})
+
+    assert await sites.listed() == {
+        "secret/both": "write conflict",
+        "secret/deleted-here": "delete conflict",
+        "secret/deleted-there": "write conflict",
+        "sys/policies/acl/reader": "delete conflict",
+        "sys/mounts/old": "delete conflict",
+    }
+    before = dict(paris.consensus.records)
+    assert len((await sites.unsent.apply()).skipped) == 5
+    assert paris.consensus.records == before
+
+    for path in ("secret/both", "secret/deleted-there", "sys"):
+        await sites.unsent.apply(path, force=True)
+    assert await sites.listed() == {"secret/deleted-here": "delete conflict"}
+    assert [await get(paris, "secret/both", version=number) for number in (2, 3)] == ["paris", "london"]
+    assert (await paris.ask("read", "secret/metadata/both"))["versions"]["1"]["destroyed"]
+    assert await get(paris, "secret/deleted-there") == "london"
+    assert "old/" not in await paris.ask("read", "sys/mounts")
+    with pytest.raises(NotFound):
+        await paris.ask("read", "sys/policies/acl/reader")
+
+
+async def test_filtered_mounts_and_namespaces_are_found_and_restored() -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await put(london, "secret/x", "1")
+    shared = set(london.consensus.records)
+    await london.ask("update", "sys/mounts/payments", KV2)
+    await london.ask("update", "sys/namespaces/team")
+    await london.ask("update", "team/sys/mounts/kv", KV2)
+    large = [secrets.token_hex(400_000) for _ in range(3)]  # more than one batch holds
+    for value in large:
+        await put(london, "payments/card", value)
+    await put(london, "team/kv/x", "1")
+    core = london.barrier.physical("shared/core")
+    hidden = [key for key in london.consensus.records.keys() - shared if key[:1] == b"s" and not key.startswith(core)]
+    await sites.promote(without=tuple(hidden))
+    assert sites.gaps.paths == ("payments/", "team/")
+    assert "payments/, team/" in sites.gaps.warning()
+
+    assert not (await sites.unsent.apply()).skipped
+    assert [await get(paris, "payments/card", version=number) for number in (1, 2, 3)] == large
+    assert await get(paris, "team/kv/x") == "1"
+    assert await sites.listed() == {}
+
+
+async def test_a_filtered_mount_that_was_disabled_at_the_new_primary_can_be_restored() -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await put(london, "secret/card", "1")
+    await sites.promote(without=(london.barrier.physical("shared/mount"),))
+    await paris.ask("delete", "sys/mounts/secret")
+    await settled(paris.housekeeper())
+    assert await sites.listed() == {"sys/mounts/secret": "write conflict", "secret/card": "write blocked"}
+    await sites.unsent.apply("sys/mounts/secret", force=True)
+    await sites.unsent.apply()
+    assert await get(paris, "secret/card") == "1"
+
+
+async def test_leases_are_reapplied_with_their_indexes() -> None:
+    sites = await Failover.start()
+    london, now = sites.london, sites.london.runtime.now()
+    revoked, issued = (
+        LeaseEntry(
+            id=f"db/creds/app/{name}", issued=now, ttl_s=60, first_ttl_s=60, max_ttl_s=60, due=now, mount="uuid",
+            mount_type="database", mount_path="db/", mount_view="shared/mount/uuid", tokens="local/token",
+        )
+        for name in ("revoked", "issued")
+    )  # fmt: skip
+
+    async def change(operation: Any, lease: LeaseEntry) -> None:
+        txn = Transaction(london.consensus, london.barrier)
+        operation(txn.view(leases.LEASES_PREFIX), lease)
+        await london.consensus.propose(txn.batch(), timeout_s=1)
+
+    await change(leases.add, revoked)
+    await sites.promote()
+    await change(leases.remove, revoked)
+    await change(leases.add, issued)
+    assert await sites.listed() == {
+        "sys/leases/db/creds/app/issued": "write pending",
+        "sys/leases/db/creds/app/revoked": "revoke pending",
+    }
+    await sites.unsent.apply()
+    assert sites.paris.consensus.records.keys() == london.consensus.records.keys()
