@@ -84,9 +84,9 @@ class Acting:
         the act is being undone then, or was never done.
 
         An act of a request with an id goes on when nobody waits for it any more: its client asks again in a moment.
-        Without one, nobody could be given what it makes."""
+        Without an id of the client's, nobody could be given what it makes."""
         given = call.request.request_id
-        if given is None:
+        if given is None or call.own_id:
             return await self._act(call, intent, response)
         call.deadline.sent = True
         own = Call(call.request, Deadline(2 * ACT_S), call.trail)

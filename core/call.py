@@ -97,11 +97,12 @@ class Call:
     said of it has been counted. now: when a decision was found for it. reservation: the lease that it is to be given.
     intent: what the request does outside once it is committed, as it was evaluated last.
     settled: what a request that is done now has waited for; None for every other.
+    own_id: whether this node generated the request id, so that no client will retry under it.
     ignored, mount_type: what a lenient request learns of members that were left out, and of the mount."""
 
     __slots__ = (
         "_memo", "alias", "begun", "committed", "deadline", "found", "guarded", "ignored", "intent", "mount_type",
-        "mounts", "noted", "now", "open", "place", "refused", "request", "reservation", "settled",
+        "mounts", "noted", "now", "open", "own_id", "place", "refused", "request", "reservation", "settled",
         "trail", "unauthenticated",
     )  # fmt: skip
 
@@ -112,6 +113,7 @@ class Call:
         self.committed = False
         self.unauthenticated = False
         self.open = False
+        self.own_id = False
         self.noted = False
         self.guarded = False
         self.begun: Transaction | None = None

@@ -132,7 +132,7 @@ class Committer:
             return None  # it changed while this was evaluated
         settled_at = self._consensus.settled(relied_on)
         batch = txn.batch(record, settled=settled_at is not None)
-        match await self._propose(call, batch, settled_at):
+        match await self._propose(call, batch if recorder is None else recorder.fit(batch), settled_at):
             case Applied():
                 return response
             case Duplicate(recorded):

@@ -325,8 +325,38 @@ class Core(CoreParts):
         """On the leader, and what it lets an action do after that."""
         if (begun := self._actions.begun(call.request)) is not None:
             return await self._audited(call, self._actions.repeated(call, begun))
-        response = await self._on_leader(call)
+        response = await (self._retries.write(call) if self._needs_own_id(call.request) else self._on_leader(call))
         return await self._actions.resume(call.request, response) if response.granted else response
+
+    def _needs_own_id(self, request: Request) -> bool:
+        """Whether this node retries a write under its own request id. Not where the write may be committed in two
+        parts, as a login or a wrapped response on a performance secondary is: the record proves only the first part."""
+        if not request.node_retries or request.request_id is not None or request.leave:
+            return False
+        return not (self.splits_writes and (request.wrap_ttl_s or not request.token or "auth/" in request.path))
+
+    async def _retry_write(self, call: Call) -> Response:
+        """Return the recorded response of an earlier attempt, or else make another attempt.
+
+        The record is returned without authorizing the request again. The caller is still waiting for the attempt that
+        was authorized, and that attempt may have used up or revoked the token."""
+        await self._until_current(call.deadline)
+        recorder = call.recorder(self._gate())
+        assert recorder is not None, "a write is retried only under a request id"
+        recorded = await self._consensus.duplicate_of(recorder.key)
+        if recorded is None:
+            return await self._on_leader(call)
+
+        async def replay() -> Response:
+            with contextlib.suppress(Unauthenticated, PermissionDenied, NamespaceLocked):
+                await self._committer.current(call, self._admission.identify)  # for the audit entries
+            call.committed = True
+            return await recorder.open(recorded)
+
+        response = await self._audited(call, replay())
+        if response.refusal:
+            raise PermissionDenied(response.refusal)
+        return response
 
     async def _on_leader(self, call: Call) -> Response:
         """Here, or forwarded there once. Tried again within the deadline while nothing was appended."""
@@ -348,7 +378,10 @@ class Core(CoreParts):
                 raise NoLeader("no leader is known: an election is under way or quorum is lost; try again")
             else:
                 try:
-                    return await self._forwarder.forward(leader_id, self._forwarded(call))
+                    forwarding = self._forwarder.forward(leader_id, self._forwarded(call))
+                    if call.request.node_retries and call.request.request_id is not None:
+                        return await self._retries.until_leader_changes(leader_id, forwarding)
+                    return await forwarding
                 except Unavailable as error:
                     # A leader without keys changes nothing, and hands leadership on to a node that has them.
                     handing_over = isinstance(error, Sealed) and clock() < handed_over_at

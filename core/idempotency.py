@@ -20,9 +20,9 @@ import msgspec
 
 from holdfast.core import response_codec
 from holdfast.core.request import Request, RequestId, Response
-from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument, Unavailable
+from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument, OutcomeUnknown, Unavailable
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import RequestRecord
+from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, RequestRecord
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.keyring import UnknownTerm
 
@@ -37,6 +37,14 @@ PROPOSE_AGE_MS_MAX = 90_000
 """How long after its first attempt a request may still be proposed, in milliseconds."""
 
 _FORMAT = 2
+
+_SMALL_RECORD_BYTES = 4096
+
+_NOT_RECORDED = Response(
+    warnings=("the write took effect, but its response was lost and was too large to record: do not repeat the write",)
+)
+
+_CANONICAL = json.JSONEncoder(sort_keys=True, separators=(",", ":"), check_circular=False)
 
 _DAMAGED = "a request record does not parse: restore this node from its peers"
 
@@ -91,7 +99,7 @@ def fingerprint(request: Request) -> bytes:
 
 def _canonical(data: Mapping[str, Any]) -> bytes:
     """Equal JSON objects in equal bytes, whatever the order of their members."""
-    return json.dumps(data, sort_keys=True, separators=(",", ":")).encode()
+    return _CANONICAL.encode(data).encode()
 
 
 class Recorder:
@@ -106,6 +114,14 @@ class Recorder:
         """What the state machine is to remember."""
         plain = msgspec.msgpack.encode(_Recorded(_FORMAT, self._fingerprint, response_codec.encode(response)))
         return RequestRecord(key=self.key, response=self._barrier.encrypt(self._associated, plain))
+
+    def fit(self, batch: Batch) -> Batch:
+        """Return the batch, without the response in its record if that alone makes the batch too large."""
+        if batch.request is None or len(batch.request.response) < _SMALL_RECORD_BYTES:
+            return batch
+        if len(msgspec.msgpack.encode(batch)) <= MAX_BATCH_BYTES:
+            return batch
+        return msgspec.structs.replace(batch, request=self.record(_NOT_RECORDED))
 
     async def open(self, recorded: bytes) -> Response:
         """The answer given the first time.
@@ -124,9 +140,12 @@ class Recorder:
                 "the request id was used for another request: use an id for one request only", field="request_id"
             )
         try:
-            return response_codec.decode(found.answer)
+            response = response_codec.decode(found.answer)
         except response_codec.UnknownForm:
             raise Corruption(_DAMAGED) from None
+        if response.warnings == _NOT_RECORDED.warnings:
+            raise OutcomeUnknown(_NOT_RECORDED.warnings[0])
+        return response
 
     async def _opened(self, recorded: bytes) -> bytes:
         while True:

@@ -51,6 +51,7 @@ from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.worker_pool import KNOWN_WAITING_MAX, OUTSIDE_MAX, STRANGERS_NICE, WorkerPool
 from holdfast.core.wrapping.engine import wrapping_mounts
 from holdfast.core.write_path import Writes
+from holdfast.core.write_retries import WriteRetries
 from holdfast.proto import json_codec
 from holdfast.proto.errors import (
     AuditFailed,
@@ -168,6 +169,11 @@ class CoreParts(ABC):
             audited=self._audited,
             gate=self._gate,
         )
+        self._retries = WriteRetries(
+            consensus, runtime, attempt=self._on_leader, retry=self._retry_write, pause=self._committer.pause
+        )
+        self.splits_writes = False
+        """Whether a write may be committed partly at a primary cluster and partly here."""
         self.refuse: Callable[[], None] | None = None
         """Raises what every request is answered with, while this cluster serves none; None while it does. Actions are
         carried out in any case."""
@@ -241,6 +247,14 @@ class CoreParts(ABC):
     @abstractmethod
     async def _write(self, call: Call) -> Response:
         """Have the leader do what may write."""
+
+    @abstractmethod
+    async def _on_leader(self, call: Call) -> Response:
+        """Make one attempt to commit a write, here or on the leader."""
+
+    @abstractmethod
+    async def _retry_write(self, call: Call) -> Response:
+        """Retry a write whose outcome is unknown."""
 
     def _gate(self) -> Barrier:
         """The open barrier. Raises Uninitialized or Sealed."""

@@ -72,6 +72,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         write: an action, or a stream.
     authenticate_only: whether only the token is to be verified, on this node. A gateway sends this, without data,
         before it parses a large body.
+    node_retries: whether this node retries a write across a leader change, under its own request id if there is none.
     forwarded_by: the node id that forwarded the request; empty on the first node. A request is forwarded once.
     """
 
@@ -93,6 +94,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     certificates: tuple[str, ...] = ()
     leave: bool = False
     authenticate_only: bool = False
+    node_retries: bool = False
     forwarded_by: str = ""
 
     def __repr__(self) -> str:

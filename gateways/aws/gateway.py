@@ -29,6 +29,7 @@ from holdfast.gateways.aws.signature import Signed, signed
 from holdfast.gateways.common.accesses import KeepsAccesses
 from holdfast.gateways.common.bodies import whole_body
 from holdfast.gateways.common.call import Call, address_of, request_of, timeout_of, token_of
+from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.proto.errors import (
     FailedPrecondition,
@@ -103,7 +104,7 @@ class AwsGateway:
         now: Callable[[], datetime],
     ) -> None:
         self._interceptor = interceptor
-        self._handle = KeepsAccesses(handle)
+        self._handle = Elections(KeepsAccesses(handle)).serve
         self._signer = signer
         self._places = places
         self._now = now

@@ -17,6 +17,7 @@ from holdfast.gateways.azure.vault import Answer, Handle, Vault, nowhere
 from holdfast.gateways.common.accesses import KeepsAccesses
 from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
 from holdfast.gateways.common.call import Call, address_of
+from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.proto.errors import HoldfastError, Unauthenticated
 from holdfast.proto.json_codec import dumps
@@ -40,7 +41,7 @@ class AzureGateway:
 
     def __init__(self, interceptor: Interceptor, handle: Handle, places: AzurePlaces) -> None:
         self._interceptor = interceptor
-        self._handle = KeepsAccesses(handle)
+        self._handle = Elections(KeepsAccesses(handle)).serve
         self._bodies = BodyParser(handle)
         self._places = places
 

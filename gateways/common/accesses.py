@@ -39,7 +39,7 @@ class KeepsAccesses:
         if ACCESSED not in request.data:
             return await self._handle(request)
         # Without an id: the answer to a write is kept for who sends it again, and none with a value in it is to be.
-        request = msgspec.structs.replace(request, request_id=None)
+        request = msgspec.structs.replace(request, request_id=None, node_retries=False)
         if self._clock() >= self._rests_until_s:
             try:
                 timeout_s = min(request.timeout_s, WRITE_S)

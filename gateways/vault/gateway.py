@@ -14,6 +14,7 @@ from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
 from holdfast.gateways.common.call import Call, address_of, request_of
+from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
@@ -23,7 +24,7 @@ from holdfast.gateways.vault.differences import (
     why_absent,
     with_token,
 )
-from holdfast.gateways.vault.health import Elections, health_answer, split_query
+from holdfast.gateways.vault.health import health_answer, split_query
 from holdfast.gateways.vault.refusals import refusal
 from holdfast.gateways.vault.requests import (
     WITH_BODY,

@@ -2,79 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
-import msgspec
-
-from holdfast.core.request import Request, Response
 from holdfast.gateways.common.health import HEALTH_STATUS
 from holdfast.gateways.vault.responses import Answer, encoded
-from holdfast.proto.errors import SETTLING, Fatal, HoldfastError, InvalidArgument, NoLeader, OutcomeUnknown
-
-# Carries requests over a change of leader, since not all of Vault's clients send a request again by themselves.
-#
-# Considered and left out: *an id for every write*, so that one that was under way is carried over too: a fifth more
-# processor time for each write, to be better than Vault in the moment when a leader ends. Clients can send an id.
-
-ELECTION_S = 10.0
-"""How long requests wait for a leader, all together: who comes later is refused at once, for then it is no election."""
-
-PAUSE_S, PAUSE_S_MAX = 0.05, 0.4
-"""The first pause between two tries, and the longest: the node has an election to take part in."""
-
-
-class Elections:
-    """handle: core's."""
-
-    def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
-        self._handle = handle
-        self._over_at: float | None = None
-
-    async def serve(self, request: Request) -> Response:
-        """Have core serve a request; again while there is no leader, and when its outcome is unknown and it has an id,
-        by which it takes effect once. Raises as core."""
-        try:
-            response = await self._handle(request)
-        except (NoLeader, OutcomeUnknown) as error:
-            return await self._again(request, error)
-        self._over_at = None
-        return response
-
-    async def _again(self, request: Request, error: NoLeader | OutcomeUnknown) -> Response:
-        clock = asyncio.get_running_loop().time
-        began, unknown = clock(), error if isinstance(error, OutcomeUnknown) else None
-        if self._over_at is None:
-            self._over_at = began + ELECTION_S
-        ends_at, pause_s = min(self._over_at, began + request.timeout_s), PAUSE_S
-        while clock() < ends_at and (unknown is None or request.request_id is not None):
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, PAUSE_S_MAX)
-            try:
-                response = await self._handle(_older(request, clock() - began))
-            except OutcomeUnknown as again:
-                unknown = again
-            except NoLeader as again:
-                error = again
-            except HoldfastError as again:
-                if unknown is None or isinstance(again, (Fatal, *SETTLING)):
-                    raise
-                raise unknown from None  # a token that is refused by now says nothing of what was done before
-            else:
-                self._over_at = None
-                return response
-        raise unknown or error
-
-
-def _older(request: Request, seconds: float) -> Request:
-    """A request as it is sent again, so long after the first time."""
-    request_id = request.request_id
-    if request_id is not None:
-        request_id = msgspec.structs.replace(request_id, age_ms=request_id.age_ms + round(seconds * 1000))
-    left_s = max(request.timeout_s - seconds, PAUSE_S)
-    return msgspec.structs.replace(request, request_id=request_id, timeout_s=left_s)
-
+from holdfast.proto.errors import InvalidArgument
 
 _CODES = {
     "active": "activecode",

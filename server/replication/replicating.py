@@ -150,4 +150,5 @@ class Replicating(Replication):
             proposing.propose_elsewhere = self.shared_writes.propose
         else:
             self._core.stop_serving(None, None)
+        self._core.splits_writes = proposing.propose_elsewhere is not None
         self._watches.disturbed()

@@ -6,9 +6,10 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
+from holdfast.core.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.request import Operation, Request, RequestId, Response
-from holdfast.gateways.vault import health
-from holdfast.gateways.vault.health import Elections
+from holdfast.gateways.common import elections
+from holdfast.gateways.common.elections import Elections
 from holdfast.proto.errors import Conflict, HoldfastError, NoLeader, OutcomeUnknown, Sealed, Unauthenticated
 
 WITHOUT_ID = Request(operation=Operation.UPDATE, path="secret/data/a")
@@ -69,13 +70,13 @@ def test_what_has_no_id_is_not_sent_again_when_it_may_have_happened() -> None:
 
 
 def test_without_a_quorum_callers_learn_that_a_write_may_have_happened(monkeypatch) -> None:
-    monkeypatch.setattr(health, "ELECTION_S", 0.2)
+    monkeypatch.setattr(elections, "ELECTION_S", 0.2)
     with pytest.raises(OutcomeUnknown):
         served(WRITE, [LOST, ELECTION])
 
 
 async def test_without_a_quorum_callers_wait_once(monkeypatch) -> None:
-    monkeypatch.setattr(health, "ELECTION_S", 0.2)
+    monkeypatch.setattr(elections, "ELECTION_S", 0.2)
     asked = 0
 
     async def handle(_request: Request) -> Response:
@@ -89,3 +90,8 @@ async def test_without_a_quorum_callers_wait_once(monkeypatch) -> None:
             await node.serve(READ)
         asked, before = 0, asked
     assert before == 1
+
+
+def test_a_retry_by_an_aws_client_does_not_become_too_old_at_the_node() -> None:
+    request = msgspec.structs.replace(WRITE, request_id=RequestId(bytes(16), 0, RETRY_AGE_MS_MAX))
+    assert served(request, [LOST, None])[-1].request_id == request.request_id

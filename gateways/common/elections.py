@@ -1,0 +1,72 @@
+"""Carries HTTP requests across a leader change, because not all clients retry, and few retry a write safely."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import msgspec
+
+from holdfast.core.idempotency import RETRY_AGE_MS_MAX
+from holdfast.core.request import Request, Response
+from holdfast.proto.errors import SETTLING, Fatal, HoldfastError, NoLeader, OutcomeUnknown
+
+ELECTION_S = 10.0
+"""How long requests wait for a leader, all together: who comes later is refused at once, for then it is no election."""
+
+PAUSE_S, PAUSE_S_MAX = 0.05, 0.4
+"""The first pause between two tries, and the longest: the node has an election to take part in."""
+
+
+class Elections:
+    """handle: core's."""
+
+    def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
+        self._handle = handle
+        self._over_at: float | None = None
+
+    async def serve(self, request: Request) -> Response:
+        """Have core serve a request; again while there is no leader, and when its outcome is unknown and it has an id,
+        by which it takes effect once. Core itself retries a write that has no id. Raises as core."""
+        request = msgspec.structs.replace(request, node_retries=True)
+        try:
+            response = await self._handle(request)
+        except (NoLeader, OutcomeUnknown) as error:
+            return await self._again(request, error)
+        self._over_at = None
+        return response
+
+    async def _again(self, request: Request, error: NoLeader | OutcomeUnknown) -> Response:
+        clock = asyncio.get_running_loop().time
+        began, unknown = clock(), error if isinstance(error, OutcomeUnknown) else None
+        if self._over_at is None:
+            self._over_at = began + ELECTION_S
+        ends_at, pause_s = min(self._over_at, began + request.timeout_s), PAUSE_S
+        while clock() < ends_at and (unknown is None or request.request_id is not None):
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, PAUSE_S_MAX)
+            try:
+                response = await self._handle(_older(request, clock() - began))
+            except OutcomeUnknown as again:
+                unknown = again
+            except NoLeader as again:
+                error = again
+            except HoldfastError as again:
+                if unknown is None or isinstance(again, (Fatal, *SETTLING)):
+                    raise
+                raise unknown from None  # a token that is refused by now says nothing of what was done before
+            else:
+                self._over_at = None
+                return response
+        raise unknown or error
+
+
+def _older(request: Request, seconds: float) -> Request:
+    """A request as it is sent again, so long after the first time."""
+    request_id = request.request_id
+    if request_id is not None:
+        # An AWS retry has the maximum age from the start. The shorter timeout keeps the proposal within its limit.
+        age_ms = min(request_id.age_ms + round(seconds * 1000), RETRY_AGE_MS_MAX)
+        request_id = msgspec.structs.replace(request_id, age_ms=age_ms)
+    left_s = max(request.timeout_s - seconds, PAUSE_S)
+    return msgspec.structs.replace(request, request_id=request_id, timeout_s=left_s)
