@@ -21,6 +21,7 @@ from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.tls import client_context
 
 LOCAL_SOCKET = "unix:///dev/log"
 
@@ -114,7 +115,7 @@ class _Settings:
 def trusting(ca_file: str) -> ssl.SSLContext:
     """A TLS client that trusts the certificates in a file, or the system's. Raises FailedPrecondition."""
     try:
-        context = ssl.create_default_context(cafile=ca_file or None)
+        context = client_context(cafile=ca_file or None)
     except (OSError, ssl.SSLError):
         raise FailedPrecondition("ca_file cannot be read on this node, or holds no certificate") from None
     context.minimum_version = ssl.TLSVersion.TLSv1_2

@@ -19,6 +19,7 @@ from typing import IO, Any
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.web import LOOPBACK, check_url, split, trust_of
 from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.tls import describe_failure, tls_reason
 
 __all__ = ["LOOPBACK", "RETRY_S", "ThrottledCall", "ask", "check_signed_url", "check_url", "fetch", "split", "trust_of"]
 
@@ -115,10 +116,11 @@ def fetch(
                 return error.read(BYTES_MAX) if told else None
         raise Unavailable(f"{who} answers with HTTP status {error.code}") from None
     except (OSError, HTTPException) as error:
-        reason = getattr(error, "reason", error)
-        if isinstance(reason, ssl.SSLError):
-            raise Unavailable(f"{who} has a certificate that is not trusted") from None
-        raise Unavailable(f"{who} cannot be asked: {type(reason).__name__}") from None
+        wrapped = error.reason if isinstance(error, urllib.error.URLError) else None
+        reason = wrapped if isinstance(wrapped, OSError) else error
+        if isinstance(reason, ssl.SSLCertVerificationError):
+            raise Unavailable(f"{who} has a certificate that is not trusted ({tls_reason(reason)})") from None
+        raise Unavailable(f"{who} cannot be asked: {describe_failure(reason)}") from None
     if len(found) > BYTES_MAX:
         raise Unavailable(f"{who} answers with more than {BYTES_MAX} bytes")
     return bytes(found)

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import ssl
 import urllib.request
 
 from holdfast.chaos.world import Node, World
+from holdfast.proto.tls import client_context
 
 TIMEOUT_S = 3.0
 
 
 def scrape(world: World, node: Node) -> dict[str, float]:
     """Every sample of a node by its name and labels, as written. Raises OSError when it does not answer."""
-    context = ssl.create_default_context(cafile=str(world.cluster.certs_dir / "ca.crt"))
+    context = client_context(cafile=str(world.cluster.certs_dir / "ca.crt"))
     url = f"https://{node.metrics_address}/metrics"
     with urllib.request.urlopen(url, context=context, timeout=TIMEOUT_S) as page:
         return samples(page.read().decode())

@@ -23,6 +23,7 @@ import yaml
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local_node import LocalClusterError, LocalNode, PortTaken, _run_daemon, free_ports
 from holdfast.client.operator_results import InitResult
+from holdfast.proto.tls import client_context
 
 MANIFEST = "cluster.json"
 
@@ -169,7 +170,7 @@ class LocalCluster:
         Raises PortTaken when another program has a port, and LocalClusterError with the node's last log lines when a
         node ends for another reason or the time is over."""
         deadline = time.monotonic() + timeout_s
-        context = ssl.create_default_context(cafile=self.ca_file)
+        context = client_context(cafile=self.ca_file)
         context.check_hostname = False
         ports = [(node, port) for node in self.nodes for port in (node.api_port, node.metrics_port)[: 1 + metrics]]
         for node, port in ports:

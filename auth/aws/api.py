@@ -13,6 +13,7 @@ import msgspec
 from holdfast.auth.aws import principals
 from holdfast.auth.refusals import Refused
 from holdfast.proto.errors import Unavailable
+from holdfast.proto.tls import describe_failure
 
 T = TypeVar("T")
 
@@ -103,7 +104,7 @@ def _asked(access: Access, find: Callable[[Any], T], unknown: str) -> T:
         said = code if re.fullmatch(r"[A-Za-z.]{1,64}", code) else "it says nothing that can be read"
         raise Unavailable(f"{access.service} does not answer: {said}: see the keys in config/client") from None
     except (errors.BotoCoreError, KeyError) as error:
-        raise Unavailable(f"{access.service} cannot be asked: {type(error).__name__}") from None
+        raise Unavailable(f"{access.service} cannot be asked: {describe_failure(error)}") from None
 
 
 @functools.lru_cache(maxsize=16)

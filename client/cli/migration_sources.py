@@ -12,6 +12,7 @@ from holdfast.client.cli.app import App
 from holdfast.client.config import checked_token, read_token_file
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.json_api import JsonApi
+from holdfast.proto.tls import client_context, requests_session
 
 VAULT_TOKEN_FILE = ".vault-token"  # noqa: S105  a file name
 
@@ -67,12 +68,15 @@ def azure_client(address: str) -> Any:
     place = urlsplit(address)
     if place.scheme != "https" or not place.hostname:
         raise LocalError("write the vault as https://NAME.vault.azure.net.", field="source")
-    return SecretClient(f"https://{place.netloc}", DefaultAzureCredential(), retry_total=12, retry_backoff_max=30)
+    credential = DefaultAzureCredential(session=requests_session())
+    return SecretClient(
+        f"https://{place.netloc}", credential, session=requests_session(), retry_total=12, retry_backoff_max=30
+    )
 
 
 def _tls(ca_file: str, certificate: str, key: str) -> ssl.SSLContext:
     try:
-        context = ssl.create_default_context(cafile=ca_file or None)
+        context = client_context(cafile=ca_file or None)
         if certificate:
             context.load_cert_chain(certificate, key or None)
     except (OSError, ssl.SSLError) as problem:

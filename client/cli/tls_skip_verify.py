@@ -13,6 +13,7 @@ from pathlib import Path
 from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import expired
 from holdfast.proto.errors import Unavailable
+from holdfast.proto.tls import client_context
 
 _HAS_EXPIRED = 10
 """OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED."""
@@ -44,9 +45,8 @@ def unverified(config: ClientConfig) -> Iterator[ClientConfig]:
 
 def _name(certificate: str, where: tuple[str, int], timeout_s: float) -> str:
     """A name that the certificate is for. Python reads one out to whoever trusts it."""
-    context = ssl.create_default_context(cadata=certificate)
+    context = client_context(cadata=certificate)
     context.check_hostname = False
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     with socket.create_connection(where, timeout_s) as plain, context.wrap_socket(plain) as encrypted:
         shown = encrypted.getpeercert() or {}
     names = [str(named[1]) for named in shown.get("subjectAltName", ())]

@@ -15,6 +15,7 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.cloud import Names, settings
 from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
+from holdfast.proto.tls import describe_failure
 
 CURRENT, PENDING = "AWSCURRENT", "AWSPENDING"
 
@@ -120,4 +121,4 @@ def _translated() -> Iterator[None]:
     except (NoCredentialsError, NoRegionError) as problem:
         raise LocalError(f"{problem}.".replace("..", "."), field="source") from None
     except BotoCoreError as problem:
-        raise Unavailable(f"AWS cannot be reached ({type(problem).__name__})") from None
+        raise Unavailable(f"AWS cannot be reached ({describe_failure(problem)})") from None

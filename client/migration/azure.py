@@ -19,6 +19,7 @@ from azure.core.exceptions import (
 from holdfast.client.migration.cloud import Names, settings
 from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
+from holdfast.proto.tls import describe_failure
 
 NOTE = "azure:"
 """What the names of our notes begin with, beside tags."""
@@ -99,7 +100,7 @@ def _translated() -> Iterator[None]:
             "no identity for Azure was accepted: run `az login`, or set AZURE_CLIENT_ID and others"
         ) from None
     except (ServiceRequestError, ServiceResponseError) as problem:
-        raise Unavailable(f"Key Vault cannot be reached ({type(problem).__name__})") from None
+        raise Unavailable(f"Key Vault cannot be reached ({describe_failure(problem)})") from None
     except HttpResponseError as problem:
         if problem.status_code == 403:
             raise PermissionDenied("Key Vault refuses this (403): it takes the permissions `list` and `get`") from None

@@ -3,10 +3,14 @@
 
 from __future__ import annotations
 
+import ssl
+from typing import Any
+
 import msgspec
 
 from holdfast.core.plugin.web import LOOPBACK, split
 from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.tls import client_context
 
 
 class Place(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,3 +35,34 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
     def urls(self) -> list[str]:
         """Each of them."""
         return [url.strip() for url in self.url.split(",") if url.strip()]
+
+
+def open_connection(connection: Any, place: Place) -> None:
+    """Open an ldap3 connection, with TLS if the URL or `starttls` asks for it.
+
+    Raises ssl.SSLError if the handshake fails, and otherwise whatever ldap3 raises."""
+    import ldap3
+    from ldap3.core.exceptions import LDAPException
+
+    failures: list[ssl.SSLError] = []
+
+    class Tls(ldap3.Tls):
+        """ldap3's own host name check depends on the Python version: from 3.12 it ignores IP addresses."""
+
+        def wrap_socket(self, connection: Any, do_handshake: bool = False) -> None:  # noqa: ARG002, FBT001
+            try:
+                context = client_context(cadata=place.certificate or None)
+                connection.socket = context.wrap_socket(connection.socket, server_hostname=connection.server.host)
+            except ssl.SSLError as error:
+                failures.append(error)
+                raise
+
+    connection.server.tls = Tls()
+    try:
+        connection.open()
+        if place.starttls and not connection.server.ssl:
+            connection.start_tls()
+    except LDAPException:
+        if failures:  # ldap3 replaces the error with one that has lost the reason
+            raise failures[-1] from None
+        raise

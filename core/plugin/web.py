@@ -17,6 +17,7 @@ from typing import Any
 
 from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.tls import client_context, describe_failure, tls_reason
 
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
@@ -51,7 +52,7 @@ def check_url(url: str, field: str) -> str:
 
 @functools.lru_cache(maxsize=64)
 def _trust(ca_pem: str) -> ssl.SSLContext:
-    return ssl.create_default_context(cadata=ca_pem or None)
+    return client_context(cadata=ca_pem or None)
 
 
 def trust_of(ca_pem: str, field: str) -> ssl.SSLContext:
@@ -123,7 +124,7 @@ class Server:
             answer = connection.getresponse()
             status, text = answer.status, answer.read(BYTES_MAX)
         except (OSError, HTTPException) as error:
-            raise Unavailable(f"{self.name} did not answer ({type(error).__name__}): see that it works") from None
+            raise Unavailable(f"{self.name} did not answer ({describe_failure(error)}): see that it works") from None
         finally:
             connection.close()
         if not 200 <= status < 300 and status not in taken:
@@ -146,12 +147,11 @@ class Server:
         )
         try:
             connection.connect()
-        except ssl.SSLError:
-            raise NothingDone(
-                Unavailable(f"{self.name} has a certificate that is not trusted: see the configuration")
-            ) from None
+        except ssl.SSLCertVerificationError as error:
+            problem = f"has a certificate that is not trusted ({tls_reason(error)})"
+            raise NothingDone(Unavailable(f"{self.name} {problem}: see the configuration")) from None
         except (OSError, HTTPException) as error:
-            kind = "its name is not known" if isinstance(error, socket.gaierror) else type(error).__name__
+            kind = "its name is not known" if isinstance(error, socket.gaierror) else describe_failure(error)
             raise NothingDone(
                 Unavailable(f"{self.name} cannot be reached ({kind}): see its address, and that it runs")
             ) from None

@@ -21,6 +21,7 @@ import msgspec
 from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, Root
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
+from holdfast.proto.tls import describe_failure
 
 _CONNECT_S, _READ_S = 5, 10
 
@@ -256,7 +257,7 @@ def _ask(client: Any, operation: str, **arguments: Any) -> Any:
     except (exceptions.EndpointConnectionError, exceptions.ConnectTimeoutError, exceptions.ProxyConnectionError):
         raise NothingDone(Unavailable("AWS cannot be reached: see the node's network and the endpoints")) from None
     except exceptions.BotoCoreError as error:
-        raise Unavailable(f"AWS did not answer ({type(error).__name__}): try again") from None
+        raise Unavailable(f"AWS did not answer ({describe_failure(error)}): try again") from None
 
 
 def _refusal(code: str) -> Exception:

@@ -15,6 +15,7 @@ from pymysql.constants import CLIENT
 from holdfast.core.plugin.acting import ACT_S, Deadline, NothingDone, Threads
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.tls import client_context, describe_failure
 
 _URL = re.compile(r"(?P<user>[^:]*):(?P<password>.*)@tcp\((?P<address>[^()]+)\)/(?P<database>[^?]*)(?:\?(?P<more>.*))?")
 
@@ -154,7 +155,7 @@ def _parameters(target: Target) -> dict[str, Any]:
 
 
 def _tls(*, verified: bool) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = client_context()
     if not verified:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
@@ -163,7 +164,7 @@ def _tls(*, verified: bool) -> ssl.SSLContext:
 def _unreached(error: Any, *, refused: bool) -> HoldfastError:
     if refused:
         return FailedPrecondition("the database refuses this username or password")
-    name = type(error).__name__
+    name = describe_failure(error)
     return Unavailable(f"the database cannot be reached ({name}): see the address in connection_url, and that it runs")
 
 

@@ -247,12 +247,21 @@ def _is_login(error: Any) -> bool:
     return "connection to server" in str(error) and not isinstance(error, errors.ConnectionTimeout)
 
 
+_TLS_REASONS = (
+    "certificate verify failed", "does not match host name", "server does not support SSL", "root certificate file",
+)  # fmt: skip
+"""Phrases of libpq that an error may repeat. The rest of its text can quote the connection URL."""
+
+
 def _unreached(error: Any) -> HoldfastError:
     text = str(error)
     if isinstance(error, errors.ConnectionTimeout):
         return Unavailable("the database does not answer: see the host and port of connection_url, and its firewall")
-    if "SSL" in text:
-        return FailedPrecondition("the database and this node do not agree on TLS: see sslmode in connection_url")
+    reason = next((f" ({reason})" for reason in _TLS_REASONS if reason in text), "")
+    if reason or "SSL" in text:
+        return FailedPrecondition(
+            f"the database and this node do not agree on TLS{reason}: see sslmode in connection_url"
+        )
     if "FATAL" in text and ("password" in text or "authentication" in text):
         return FailedPrecondition("the database refuses this username or password")
     if "FATAL" in text:

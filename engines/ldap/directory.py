@@ -6,15 +6,16 @@ done. What the directory says goes nowhere, since it may quote a value: the name
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
 from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
+from holdfast.core.plugin.directory import open_connection
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+from holdfast.proto.tls import describe_failure
 
 SCHEMAS = ("openldap", "ad", "racf")
 
@@ -105,16 +106,13 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
     for url in config.urls():
         for password in config.passwords:
             left_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
-            tls = ldap3.Tls(validate=ssl.CERT_REQUIRED, ca_certs_data=config.certificate or None)
-            server = ldap3.Server(url, tls=tls, get_info=ldap3.NONE, connect_timeout=left_s)
+            server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=left_s)
             connection = ldap3.Connection(
                 server, config.binddn, password, receive_timeout=left_s, raise_exceptions=True, auto_referrals=False,
                 auto_range=False, check_names=False,
             )  # fmt: skip
             try:
-                connection.open()
-                if config.starttls and not server.ssl:
-                    connection.start_tls()
+                open_connection(connection, config)
                 connection.bind()
             except exceptions.LDAPInvalidCredentialsResult:
                 _close(connection)
@@ -123,7 +121,7 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
             except (exceptions.LDAPException, OSError) as error:
                 _close(connection)
                 failure = Unavailable(
-                    f"the directory cannot be asked ({type(error).__name__}): see url, and that it runs"
+                    f"the directory cannot be asked ({describe_failure(error)}): see url, and that it runs"
                 )
                 break
             try:

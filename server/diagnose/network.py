@@ -12,6 +12,7 @@ from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, FrameDecoder
 from holdfast.cluster.peer.session import Opening
 from holdfast.cluster.peer.tls import Kind, PeerTls, load_contexts
 from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.tls import client_context
 from holdfast.server.config import binds, parse_address
 from holdfast.server.diagnose.finding import Context, Finding, Peer, Result, failed, passed, warned
 
@@ -149,7 +150,7 @@ def check_client_port(peer: Peer, ca_file: Path, timeout_s: float) -> Finding:
     """TLS with the client port, as a client does it: by name."""
     check, (host, port) = f"peer.{peer.node_id}.api", parse_address(peer.api_address)
     try:
-        context = ssl.create_default_context(cafile=ca_file)
+        context = client_context(cafile=ca_file)
         context.set_alpn_protocols(["h2"])
         with socket.create_connection((host, port), timeout_s) as sock, context.wrap_socket(sock, server_hostname=host):
             return passed(check, f"{peer.api_address} has a certificate for {host}")

@@ -15,6 +15,7 @@ import msgspec
 from holdfast.cluster.replication.records import Epoch, Mode, Site, Standing
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied, Unavailable
+from holdfast.proto.tls import client_context
 from holdfast.server.config import parse_address
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.decoding import MALFORMED
@@ -69,7 +70,7 @@ def unpack(text: str) -> ActivationRequest:
 def activate(token: SecondaryToken, asked: ActivationRequest, *, say: Callable[[str], None]) -> ActivationResponse:
     """Use a token at the first address that serves. Blocks. Raises PermissionDenied when the primary refuses it, and
     Unavailable with what each address said."""
-    context = ssl.create_default_context(cadata=token.authority)
+    context = client_context(cadata=token.authority)
     problems: list[str] = []
     for address in token.addresses:
         try:

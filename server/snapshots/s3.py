@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from holdfast.proto.errors import Unavailable
+from holdfast.proto.tls import describe_failure
 from holdfast.server.config import ConfigError
 from holdfast.server.snapshots.snapshot_config import S3Settings
 from holdfast.server.snapshots.targets import READ_BYTES, Stored, newest_first, read_name
@@ -119,7 +120,7 @@ class S3Target:
                 raise Unavailable(f"there is no bucket {self._bucket}: make it, or correct snapshots.target") from None
             raise Unavailable(f"{self.label}: {what} was refused ({code[:64]})") from None
         except Exception as error:  # noqa: BLE001 - botocore, s3transfer, urllib3 and the OS each have a tree of their own
-            raise Unavailable(f"{self.label}: {what} failed ({type(error).__name__})") from None
+            raise Unavailable(f"{self.label}: {what} failed ({describe_failure(error)})") from None
 
 
 def _add_digest(params: dict[str, Any], **_: object) -> None:

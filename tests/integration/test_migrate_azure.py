@@ -20,7 +20,7 @@ class Amy:
 
 @pytest.fixture
 def vault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[KeyVault]:
-    monkeypatch.setattr("azure.identity.DefaultAzureCredential", Amy)
+    monkeypatch.setattr("azure.identity.DefaultAzureCredential", lambda **_options: Amy())
     with key_vault(tmp_path) as running:
         monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(running.ca_file))
         yield running

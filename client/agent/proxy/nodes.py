@@ -22,6 +22,7 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.retry import REQUEST_AGE_S_MAX
 from holdfast.client.session import RequestIds
 from holdfast.proto.clock import elapsed_s
+from holdfast.proto.tls import client_context
 
 WHOLE_BYTES_MAX = 8 * 1024 * 1024
 """Answers up to this length are read at once; longer ones, and those whose length is not known, are passed on."""
@@ -245,7 +246,7 @@ def _reason(problem: Exception) -> str:
 def _tls(config: ClientConfig) -> ssl.SSLContext:
     try:
         data = None if config.ca_file is None else _text(config.ca_file)
-        context = ssl.create_default_context(cadata=data)
+        context = client_context(cadata=data)
         if config.client_cert_file is not None:
             context.load_cert_chain(config.client_cert_file, config.client_key_file)
     except (OSError, ValueError) as problem:

@@ -18,6 +18,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import AwsKmsCredentials
 from holdfast.cluster.seal.providers.urls import check_endpoint
+from holdfast.proto.tls import describe_failure
 
 _WRONG_KEY = frozenset({"InvalidCiphertextException", "IncorrectKeyException"})
 _REFUSED = frozenset({
@@ -76,10 +77,9 @@ class AwsKmsProvider:
             raise ProviderError(
                 Health.MISCONFIGURED, "this node has no AWS credentials: see AWS's chain (environment, files, role)"
             ) from None
-        except exceptions.HTTPClientError as error:
-            raise ProviderError(
-                Health.UNREACHABLE, f"KMS cannot be reached ({type(error).__name__}); see the network and the endpoint"
-            ) from None
+        except (exceptions.HTTPClientError, exceptions.SSLError) as error:
+            problem = f"KMS cannot be reached ({describe_failure(error)}); see the network and the endpoint"
+            raise ProviderError(Health.UNREACHABLE, problem) from None
         except exceptions.BotoCoreError as error:
             raise ProviderError(
                 Health.MISCONFIGURED, f"the AWS client cannot be used ({type(error).__name__}); see region and profile"

@@ -22,6 +22,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials, read_secret
 from holdfast.cluster.seal.providers.urls import check_https
+from holdfast.proto.tls import describe_failure, requests_session, tls_reason
 from holdfast.storage.decoding import MALFORMED
 
 _NAME = re.compile(r"[0-9A-Za-z][0-9A-Za-z-]{1,22}[0-9A-Za-z]")
@@ -69,10 +70,15 @@ class AzureKeyVaultProvider:
         ca_file = self._credentials.ca_file
         options: dict[str, Any] = {"connection_verify": ca_file} if ca_file else {}
         options |= {"connection_timeout": SOCKET_TIMEOUT_S, "read_timeout": SOCKET_TIMEOUT_S, "retry_total": 1}
+        options["session"] = requests_session()
         try:
             with self._identity(options) as identity, CryptographyClient(key_id, identity, **options) as client:
                 return getattr(client, operation)(KeyWrapAlgorithm.rsa_oaep_256, data)
-        except exceptions.ClientAuthenticationError:
+        except exceptions.ClientAuthenticationError as error:
+            if reason := tls_reason(error):
+                raise ProviderError(
+                    Health.UNREACHABLE, f"Azure's login service cannot be reached (TLS: {reason}); see ca_file"
+                ) from None
             raise ProviderError(
                 Health.REFUSED, "Azure refuses this node's identity; see tenant_id, client_id and its secret"
             ) from None
@@ -80,7 +86,7 @@ class AzureKeyVaultProvider:
             raise _error_of(error.status_code or 0, unwraps=operation == "unwrap_key") from None
         except exceptions.AzureError as error:
             raise ProviderError(
-                Health.UNREACHABLE, f"the vault cannot be reached ({type(error).__name__}); see the network"
+                Health.UNREACHABLE, f"the vault cannot be reached ({describe_failure(error)}); see the network"
             ) from None
         except ValueError as error:  # such as a challenge for another domain; its text may quote an answer
             raise ProviderError(

@@ -19,6 +19,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import GcpCkmsCredentials, read_private
 from holdfast.cluster.seal.providers.urls import check_https
+from holdfast.proto.tls import describe_failure
 
 _PART = re.compile(r"[0-9A-Za-z_.:-]{1,63}")
 _HEALTH = {
@@ -73,7 +74,7 @@ class GcpCkmsProvider:
             raise _error_of(code, unwraps=operation == "decrypt") from None
         except auth_exceptions.TransportError as error:
             raise ProviderError(
-                Health.UNREACHABLE, f"Google's logins cannot be reached ({type(error).__name__}); see the network"
+                Health.UNREACHABLE, f"Google's logins cannot be reached ({describe_failure(error)}); see the network"
             ) from None
         except auth_exceptions.GoogleAuthError as error:
             raise ProviderError(

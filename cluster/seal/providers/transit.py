@@ -30,6 +30,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import TransitCredentials, read_secret
 from holdfast.cluster.seal.providers.urls import check_https
+from holdfast.proto.tls import client_context, tls_reason
 
 _ANSWER_BYTES_MAX = 64 * 1024
 _PORT = 8200
@@ -91,14 +92,16 @@ class TransitProvider:
             connection.request("POST", path, json.dumps(body), headers)
             response = connection.getresponse()
             answer = response.read(_ANSWER_BYTES_MAX)
-        except ssl.SSLCertVerificationError:
+        except ssl.SSLCertVerificationError as error:
             raise ProviderError(
-                Health.MISCONFIGURED, "its certificate is not trusted or names another host; see ca_file and address"
+                Health.MISCONFIGURED, f"its certificate is not trusted ({tls_reason(error)}); see ca_file and address"
             ) from None
         except TimeoutError:
             raise ProviderError(Health.TIMEOUT, f"it was silent for {SOCKET_TIMEOUT_S:g} s") from None
         except (OSError, http.client.HTTPException) as error:
-            raise ProviderError(Health.UNREACHABLE, f"it cannot be reached ({_name(error)})") from None
+            raise ProviderError(
+                Health.UNREACHABLE, f"it cannot be reached ({tls_reason(error) or _name(error)})"
+            ) from None
         finally:
             connection.close()
         return response.status, answer
@@ -114,7 +117,7 @@ class TransitProvider:
 
     def _tls(self) -> ssl.SSLContext:
         try:
-            context = ssl.create_default_context(cafile=self._ca_file or None)
+            context = client_context(cafile=self._ca_file or None)
         except (OSError, ssl.SSLError):
             raise ProviderError(Health.MISCONFIGURED, f"ca_file {self._ca_file} is not a readable PEM file") from None
         context.minimum_version = ssl.TLSVersion.TLSv1_2

@@ -21,6 +21,7 @@ from typing import Any
 
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme.problems import Problem
+from holdfast.proto.tls import client_context
 
 HTTP_PORT, HTTPS_PORT = 80, 443
 
@@ -168,7 +169,7 @@ class _Received:
 async def _asked(host: str, address: str, path: str, *, tls: bool) -> HTTPResponse:
     context = None
     if tls:  # who a host is shall be found out, so that its certificate says nothing
-        context = ssl.create_default_context()
+        context = client_context()
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     reader, writer = await asyncio.open_connection(
         address, HTTPS_PORT if tls else HTTP_PORT, ssl=context, server_hostname=host if tls else None

@@ -1,0 +1,68 @@
+"""Outbound TLS that verifies certificates the same way on every Python version, and the reason when it fails."""
+
+from __future__ import annotations
+
+import importlib
+import ssl
+from pathlib import Path
+from typing import Any
+
+VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+"""Python 3.13 added two flags to its defaults. We follow Go, and therefore Vault: any configured certificate is a trust
+anchor, even an intermediate CA (PARTIAL_CHAIN), and a CA need not have every extension that RFC 5280 prescribes (no
+STRICT, which rejects a CA from a plain `openssl req -x509`)."""
+
+
+def client_context(*, cafile: str | Path | None = None, cadata: str | None = None) -> ssl.SSLContext:
+    """Return a context that verifies the chain and the host name against the given CAs, or else the system's.
+
+    Raises OSError (including ssl.SSLError) or ValueError if the CAs cannot be loaded."""
+    context = ssl.create_default_context(cafile=cafile, cadata=cadata)  # noqa: TID251
+    context.verify_flags = VERIFY_FLAGS
+    return context
+
+
+def requests_session() -> Any:
+    """Return a `requests.Session` that verifies with VERIFY_FLAGS, for an SDK that depends on requests."""
+    requests = importlib.import_module("requests")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # requests loads the CAs
+    context.verify_flags = VERIFY_FLAGS
+    context.hostname_checks_common_name = False  # as in the context that urllib3 would create
+
+    class Adapter(requests.adapters.HTTPAdapter):  # type: ignore[misc, name-defined]
+        def init_poolmanager(self, *args: Any, **kwargs: Any) -> None:
+            super().init_poolmanager(*args, ssl_context=context, **kwargs)
+
+        def proxy_manager_for(self, *args: Any, **kwargs: Any) -> Any:
+            return super().proxy_manager_for(*args, ssl_context=context, **kwargs)
+
+    session = requests.Session()
+    session.mount("https://", Adapter())
+    return session
+
+
+def tls_reason(error: BaseException) -> str:
+    """Return OpenSSL's reason if a TLS failure caused the error, else "". It quotes nothing sent or received."""
+    pending, seen = [error], set()
+    while pending:
+        current = pending.pop()
+        if id(current) in seen:
+            continue
+        seen.add(id(current))
+        if isinstance(current, ssl.SSLError):
+            if message := getattr(current, "verify_message", None):
+                return str(message).rstrip(".")
+            if code := getattr(current, "reason", None):
+                return str(code).lower().replace("_", " ")
+        if type(current).__name__ == "CertificateError":  # from urllib3, which checks the name itself for botocore
+            return "host name mismatch"
+        # Libraries wrap the original error in different ways; `inner_exception` is Azure's.
+        causes = (current.__cause__, current.__context__, getattr(current, "inner_exception", None), *current.args)
+        pending += [cause for cause in causes if isinstance(cause, BaseException)]
+    return ""
+
+
+def describe_failure(error: BaseException) -> str:
+    """Name a connection failure for an error message: the TLS reason if there is one, else the error's class."""
+    reason = tls_reason(error)
+    return f"TLS: {reason}" if reason else type(error).__name__

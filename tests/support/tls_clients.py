@@ -1,0 +1,197 @@
+"""What each outbound TLS client makes of good and bad certificates, served on loopback.
+
+It needs only a node's dependencies, so that another Python can run it: `python -m support.tls_clients` prints
+`deviations()` and exits with 1 if there are any.
+"""
+
+import contextlib
+import ipaddress
+import os
+import socket
+import ssl
+import sys
+import tempfile
+import threading
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from unittest import mock
+
+import ldap3
+from cryptography import x509
+from support.client_certificates import Authority, Held
+
+from holdfast.audit_devices import syslog
+from holdfast.auth import http_client, ldap_search
+from holdfast.cluster.seal.providers.azurekeyvault import AzureKeyVaultProvider
+from holdfast.cluster.seal.providers.contract import Binding
+from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials
+from holdfast.cluster.seal.providers.transit import TransitProvider
+from holdfast.core.plugin import web
+from holdfast.core.plugin.acting import NothingDone
+from holdfast.core.plugin.directory import Place, open_connection
+from holdfast.server.snapshots import s3
+from holdfast.server.snapshots.snapshot_config import S3Settings
+
+_BINDING = Binding(cluster_id="cluster", name="provider", type="test")
+_START_TLS_SUCCESS = bytes.fromhex("78070a010004000400")
+"""An LDAP ExtendedResponse with the result `success` (RFC 4511, 4.12)."""
+
+
+@dataclass(frozen=True)
+class Case:
+    """A server's certificate and the CA that the client trusts. reason: in the error; "" if it must be accepted."""
+
+    certificate: Held
+    trusted: str
+    reason: str = ""
+
+
+def cases() -> dict[str, Case]:
+    root = Authority()  # has no key usage, like a CA from a plain `openssl req -x509`
+    intermediate = Authority("Intermediate", above=root)
+    old = Authority(now=datetime.now(UTC) - timedelta(days=100))
+    here, elsewhere = ([x509.IPAddress(ipaddress.ip_address(host))] for host in ("127.0.0.1", "127.0.0.2"))
+    return {
+        "IP address under a CA without key usage": Case(root.issue(names=here), root.pem),
+        "intermediate CA as trust anchor": Case(intermediate.issue(names=here), intermediate.pem),
+        "another CA": Case(Authority("Other").issue(names=here), root.pem, "self-signed certificate in"),
+        "another address": Case(root.issue(names=elsewhere), root.pem, "IP address mismatch"),
+        "expired": Case(old.issue(names=here), old.pem, "certificate has expired"),
+    }
+
+
+def _private_file(beside: Path, text: str) -> str:
+    path = beside.with_name("secret")
+    path.touch(0o600)
+    path.write_text(text)
+    return str(path)
+
+
+def _engine(port: int, ca: Path) -> None:
+    until = mock.Mock(remaining_s=lambda: 60.0)
+    web.Server("the server", f"https://127.0.0.1:{port}", ca.read_text()).ask("GET", "/", until=until)
+
+
+def _auth_method(port: int, ca: Path) -> None:
+    http_client.fetch("the server", f"https://127.0.0.1:{port}/", ca.read_text())
+
+
+def _ldaps_login(port: int, ca: Path) -> None:
+    directory = ldap_search.Directory(url=f"ldaps://127.0.0.1:{port}", certificate=ca.read_text(), userdn="dc=example")
+    ldap_search.recognise(directory, "ada", "password")
+
+
+def _ldap_start_tls(port: int, ca: Path) -> None:
+    place = Place(url=f"ldap://127.0.0.1:{port}", starttls=True, certificate=ca.read_text())
+    connection = ldap3.Connection(ldap3.Server(place.url, get_info=ldap3.NONE), raise_exceptions=True)
+    try:
+        open_connection(connection, place)
+        connection.bind()
+    finally:
+        if connection.socket is not None:
+            connection.socket.close()
+
+
+def _audit_device(port: int, ca: Path) -> None:
+    with (
+        socket.create_connection(("127.0.0.1", port)) as plain,
+        syslog.trusting(str(ca)).wrap_socket(plain, server_hostname="127.0.0.1") as secure,
+    ):
+        secure.sendall(b"entry")
+        secure.recv(1)
+
+
+def _transit_seal(port: int, ca: Path) -> None:
+    TransitProvider(
+        address=f"https://127.0.0.1:{port}", mount="transit", key="key", namespace="",
+        token_file=_private_file(ca, "token"), ca_file=str(ca),
+    ).wrap(b"key", _BINDING)  # fmt: skip
+
+
+def _azure_seal(port: int, ca: Path) -> None:
+    address = f"https://127.0.0.1:{port}"
+    credentials = AzureKeyVaultCredentials(
+        tenant_id="t", client_id="c", secret_file=_private_file(ca, "secret"), authority=address, ca_file=str(ca)
+    )
+    AzureKeyVaultProvider(vault=address, key="key", credentials=credentials).wrap(b"key", _BINDING)
+
+
+def _s3(port: int, ca: Path) -> None:
+    settings = S3Settings(endpoint=f"https://127.0.0.1:{port}", region="us-east-1", path_style=True, ca_file=str(ca))
+    keys = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_EC2_METADATA_DISABLED": "true"}
+    with (
+        mock.patch.dict(os.environ, keys),
+        mock.patch("boto3.DEFAULT_SESSION", None),
+        mock.patch.object(s3, "ATTEMPTS", 0),
+    ):
+        s3.S3Target("bucket", "", settings).stored("cluster")
+
+
+CLIENTS: dict[str, Callable[[int, Path], None]] = {
+    client.__name__.removeprefix("_"): client
+    for client in (_engine, _auth_method, _ldap_start_tls, _audit_device, _transit_seal, _azure_seal, _s3)
+}
+
+_OTHER_REASONS = {
+    # botocore creates its own context, which is the same on every Python version.
+    ("s3", "intermediate CA as trust anchor"): "unable to get",
+    ("s3", "another address"): "host name mismatch",
+}
+
+
+@contextlib.contextmanager
+def _server(certificate: Held, folder: Path, *, start_tls: bool) -> Iterator[tuple[int, threading.Event]]:
+    """Yields its port and an event that is set when a client sends data after the handshake."""
+    (folder / "server.pem").write_text("".join(certificate.chain) + certificate.key_pem)
+    context, reached = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), threading.Event()
+    context.load_cert_chain(folder / "server.pem")
+
+    def serve() -> None:
+        while True:
+            try:
+                plain = listener.accept()[0]
+            except OSError:
+                return
+            with contextlib.suppress(OSError), plain:
+                plain.settimeout(60)
+                if start_tls:
+                    request = plain.recv(4096)
+                    body = request[2 : 4 + request[3]] + _START_TLS_SUCCESS  # with the request's message id
+                    plain.sendall(bytes([0x30, len(body)]) + body)
+                with context.wrap_socket(plain, server_side=True) as secure:
+                    if secure.recv(4096):
+                        reached.set()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        thread = threading.Thread(target=serve)
+        thread.start()
+        try:
+            yield listener.getsockname()[1], reached
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+            thread.join()
+
+
+def deviations(client: str) -> list[str]:
+    """The cases in which a client does not accept a good certificate, or reject a bad one with the reason."""
+    found = []
+    for name, case in cases().items():
+        message = ""
+        with tempfile.TemporaryDirectory() as folder:
+            ca = Path(folder, "ca.pem")
+            ca.write_text(case.trusted)
+            with _server(case.certificate, Path(folder), start_tls=client == "ldap_start_tls") as (port, reached):
+                try:
+                    CLIENTS[client](port, ca)
+                except Exception as error:  # noqa: BLE001  (the server never responds, so every client fails)
+                    message = str(error.error if isinstance(error, NothingDone) else error)
+        reason = _OTHER_REASONS.get((client, name), case.reason)
+        if reached.is_set() != (not reason) or reason not in message:
+            found.append(f"{client}, {name}: {'accepted' if reached.is_set() else 'rejected'} with {message!r}")
+    return found
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(line for client in CLIENTS for line in deviations(client)) or 0)
