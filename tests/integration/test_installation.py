@@ -1,6 +1,11 @@
-"""Holdfast as people install it, from a wheel and from a Git address: the node, the client alone, and missing parts."""
+"""Holdfast as people install it: from a wheel and from Git, at the version bounds, and on the newest Python.
+
+Every environment comes from a lock file, so no result depends on what was published later.
+"""
 
 import os
+import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -10,6 +15,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from support.prerequisites import require
 
 from holdfast.client.local_node import free_ports
 
@@ -20,12 +26,29 @@ ROOT = Path(__file__).resolve().parents[2]
 class Environment:
     """A fresh virtual environment, without anything of this process's."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, python: str = sys.executable) -> None:
         self.folder = folder
-        subprocess.run([sys.executable, "-m", "venv", folder], check=True)
         foreign = ("HOLDFAST", "VAULT", "BAO", "PYTHON")
         self.variables = {name: value for name, value in os.environ.items() if not name.startswith(foreign)}
         self.variables |= {"HOME": str(folder), "PATH": f"{folder / 'bin'}:{os.environ['PATH']}"}
+        self._installer = {**os.environ, "PYTHON": python, "PIP_COMPILE": "false"}
+
+    def try_install(
+        self, lock: str, project: str | Path, extras: str = "", root: Path = ROOT
+    ) -> subprocess.CompletedProcess[str]:
+        command = [root / "packaging/install-locked", self.folder, lock, project, extras]
+        return subprocess.run(command, env=self._installer, capture_output=True, text=True, check=False)
+
+    def install(self, lock: str, project: str | Path, extras: str = "") -> None:
+        done = self.try_install(lock, project, extras)
+        assert done.returncode == 0, done.stderr
+
+    def protobuf_major(self) -> int:
+        """Of the runtime that the client is imported with. A warning fails."""
+        code = "import holdfast.client, holdfast.proto.v1.kv_pb2_grpc, google.protobuf as p; print(p.__version__)"
+        done = self.run("python", "-W", "error", "-c", code)
+        assert done.returncode == 0, done.stderr
+        return int(done.stdout.split(".")[0])
 
     def pip(self, *words: str | Path) -> None:
         ran = self.run("pip", "--disable-pip-version-check", *map(str, words))
@@ -79,9 +102,10 @@ def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
     wheels: dict[str, Path], tmp_path: Path
 ) -> None:
     whole = Environment(tmp_path / "whole")
-    whole.pip("install", f"holdfast-secrets[server] @ {wheels['holdfast-secrets'].as_uri()}")
+    whole.install("run", wheels["holdfast-secrets"], "server")
     client = Environment(tmp_path / "client")
-    client.pip("install", wheels["holdfast-client"])
+    client.install("protobuf6", wheels["holdfast-client"])
+    assert (whole.protobuf_major(), client.protobuf_major()) == (7, 6)
     with whole.development_node() as variables:
         assert whole.puts_and_gets(variables)
         assert client.puts_and_gets(variables)
@@ -95,13 +119,13 @@ def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
         assert "Traceback" not in refused.stderr
 
     # Over the client, as an upgrade without uninstalling would do it.
-    client.pip("install", "--no-deps", wheels["holdfast-secrets"])
+    client.pip("install", "--no-index", "--no-deps", wheels["holdfast-secrets"])
     refused = client.run("holdfastd", "--version")
     assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)
     assert "pip uninstall holdfast-client holdfast-secrets" in refused.stderr
     assert "pip uninstall holdfast-client holdfast-secrets" in client.run("holdfast", "version").stderr
     client.pip("uninstall", "-y", "holdfast-client", "holdfast-secrets")
-    client.pip("install", "--no-deps", wheels["holdfast-secrets"])
+    client.pip("install", "--no-index", "--no-deps", wheels["holdfast-secrets"])
     for command, extras in (
         ("holdfastd", "server"),
         ("holdfast-chaos", "server,chaos"),
@@ -112,12 +136,40 @@ def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
         assert f"pip install 'holdfast-secrets[{extras}]'" in refused.stderr
 
 
-def test_a_git_address_with_the_server_parts_runs_a_node(tmp_path: Path) -> None:
+@pytest.mark.requires("git")
+def test_the_lower_bounds_run_a_node_and_a_client_that_were_installed_from_git(tmp_path: Path) -> None:
     """What is committed, since that is what Git gives."""
-    whole = Environment(tmp_path / "whole")
-    whole.pip("install", f"holdfast-secrets[server] @ git+file://localhost{ROOT}")
-    with whole.development_node() as variables:
-        assert whole.puts_and_gets(variables)
-    client = Environment(tmp_path / "client")
-    client.pip("install", f"holdfast-client @ git+file://localhost{ROOT}#subdirectory=packaging/client")
-    assert client.run("holdfast", "version").returncode == 0
+    oldest = Environment(tmp_path / "oldest")
+    oldest.install("lowest", f"holdfast-secrets @ git+file://localhost{ROOT}", "server")
+    assert oldest.protobuf_major() == 5
+    with oldest.development_node() as variables:
+        assert oldest.puts_and_gets(variables)
+    oldest.pip("uninstall", "-y", "holdfast-secrets")
+    oldest.install("lowest", f"holdfast-client @ git+file://localhost{ROOT}#subdirectory=packaging/client")
+    assert oldest.run("holdfast", "version").returncode == 0
+
+
+def test_the_newest_python_runs_a_node_and_verifies_certificates_the_same_way(
+    wheels: dict[str, Path], tmp_path: Path
+) -> None:
+    newest = Environment(tmp_path / "newest", require("python3.14"))
+    newest.install("full", wheels["holdfast-secrets"], "server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp")
+    with newest.development_node() as variables:
+        assert newest.puts_and_gets(variables)
+    done = newest.run("python", "-m", "support.tls_clients", variables={"PYTHONPATH": str(ROOT / "tests")})
+    assert done.returncode == 0, done.stderr
+
+
+def test_an_incomplete_lock_is_noticed(wheels: dict[str, Path], tmp_path: Path) -> None:
+    copy = tmp_path / "copy"
+    shutil.copytree(ROOT / "requirements", copy / "requirements")
+    (copy / "packaging").mkdir()
+    shutil.copy(ROOT / "packaging/install-locked", copy / "packaging")
+    complete = (ROOT / "requirements/protobuf6.txt").read_text()
+    (copy / "requirements/short.txt").write_text(re.sub(r"(?m)^pyyaml==.*\n(    .*\n)*", "", complete))
+    environment = Environment(tmp_path / "environment")
+    for lock, extras, missing in (("short", "", "pyyaml"), ("protobuf6", "radius", "pyrad")):
+        done = environment.try_install(lock, wheels["holdfast-secrets"], extras, copy)
+        assert done.returncode == 1
+        assert missing in done.stderr
+        assert f"requirements/{lock}.txt is incomplete" in done.stderr
