@@ -22,7 +22,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process compiles the whole product again
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate leases storm permissions mutants bench bench-requests bench-consensus bench-results chaos chaos-results chaos-tools fmt proto lock wheels clean
+.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-results chaos chaos-results chaos-tools fmt proto lock wheels clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -64,11 +64,11 @@ check: lint ## lint, then the unit, property and simulation tests
 # More workers than cores, because tests with real processes mostly wait. The longest suites start first.
 test: dev ## the tests of check, then real clusters; tests that need an absent program or root are skipped
 	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" \
-	  tests/integration tests/e2e tests/simulation tests/property tests/unit
+	  tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
 
 test-long: dev ## the long tests: repeated kills, memory searches, chaos, full disks, installs, more examples, 300 simulations
 	@$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder -m "slow or hypothesis" --hypothesis-profile=many \
-	  tests/simulation tests/integration tests/e2e tests/property tests/unit
+	  tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit
 	@$(MAKE) --no-print-directory simulate SEEDS=300
 
 test-all: test test-long ## both
@@ -98,6 +98,9 @@ bench-requests: dev ## measure put and get on three nodes: p50, p95, p99 and thr
 
 bench-consensus: dev ## measure consensus alone: writes, reads, failover, writes while a snapshot is sent
 	@$(BIN)/python -m holdfast.benchmarks consensus
+
+bench-stalls: dev ## measure how long the most expensive requests block the event loop
+	@$(BIN)/python -m holdfast.benchmarks stalls
 
 bench-results: dev ## measure every workload on SERVERS in ROUNDS=5, then SECRETS=100000, and write benchmarks/RESULTS.md
 	@mkdir -p bench-reports

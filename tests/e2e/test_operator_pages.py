@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from support.running import running_cluster
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
@@ -15,6 +16,7 @@ PAGES = (
 BLOCK = re.compile(r"<!-- try: demo -->\n```sh\n(.*?)```", re.DOTALL)
 
 
+@pytest.mark.slow
 def test_the_commands_of_the_operators_pages_work_as_typed(tmp_path: Path) -> None:
     marked = {page.stem for page in DOCS.glob("*.md") if BLOCK.search(page.read_text())}
     assert marked == set(PAGES)

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.processes import processes_of
 
 ROOT = Path(__file__).resolve().parents[2]
 BRING_UP_S = 120.0
@@ -104,5 +105,4 @@ def test_the_readme_works_as_typed(demonstration: Demonstration, tmp_path: Path)
         assert resumed.stdout == "still-here", resumed.stderr
     finally:
         assert again.interrupt() == 0
-    leaked = subprocess.run(["pgrep", "-f", str(tmp_path)], capture_output=True, text=True, check=False).stdout
-    assert not leaked, "the demonstration left processes behind"
+    assert not processes_of(tmp_path), "the demonstration left processes behind"

@@ -14,6 +14,7 @@ import pytest
 from aws_secretsmanager_caching import SecretCache
 from botocore.exceptions import ClientError
 from support.aws_clients import POLICY, AwsAccount, RotationFunction
+from support.prerequisites import require
 from support.running import Running, eventually
 
 from holdfast.proto.errors import PermissionDenied
@@ -224,6 +225,7 @@ def test_a_token_of_ones_own_signs_as_temporary_credentials(account: AwsAccount,
     assert code(account.client(key_id="any", secret="no", token=token).list_secrets) == "InvalidSignatureException"
 
 
+@pytest.mark.slow
 def test_the_seeds_lines_work_as_typed(account: AwsAccount, tmp_path: Path) -> None:
     def typed(line: str) -> Any:
         done = subprocess.run(
@@ -276,7 +278,8 @@ def test_an_application_that_backs_off_survives_a_limit(account: AwsAccount, run
 
 
 def test_the_sdk_for_javascript_works_unmodified(account: AwsAccount, tmp_path: Path) -> None:
-    script = ["node", str(ROOT / "tests/clients/node/secrets.js"), "node/secret"]
+    require("node-modules")
+    script = [require("node"), str(ROOT / "tests/clients/node/secrets.js"), "node/secret"]
     done = subprocess.run(script, env=account.environment(tmp_path), capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stderr
     said = json.loads(done.stdout)

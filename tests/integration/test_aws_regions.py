@@ -38,6 +38,7 @@ def code(call: Any, **members: Any) -> str:
     return str(refused.value.response["Error"]["Code"])
 
 
+@pytest.mark.slow
 def test_a_secret_reaches_another_region_and_stands_alone_there_when_that_was_promoted(both) -> None:
     here, there = both
     account = AwsAccount(here)

@@ -24,6 +24,7 @@ from azure.keyvault.keys.crypto import (
 from azure.keyvault.secrets import SecretClient
 from cryptography.hazmat.primitives.asymmetric import rsa
 from support.azure_clients import AzureClients
+from support.prerequisites import require
 from support.running import Running, eventually
 
 POLICY = """
@@ -219,7 +220,8 @@ def test_an_application_in_another_language_works(azure):
         "AZURE_CLIENT_SECRET": azure.identity[1],
         "NODE_EXTRA_CA_CERTS": azure.ca_file,
     }
-    script = ["node", str(ROOT / "tests/clients/node/vault.js")]
+    require("node-modules")
+    script = [require("node"), str(ROOT / "tests/clients/node/vault.js")]
     done = subprocess.run(script, env=environment, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout) == {"before": "first", "tags": {"of": "node"}, "listed": True}

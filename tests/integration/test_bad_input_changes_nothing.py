@@ -196,6 +196,7 @@ def test_a_certificate_of_the_cluster_that_names_no_member_is_refused(running: R
         assert_closed_by_peer(node.cluster_port, context)
 
 
+@pytest.mark.slow
 def test_a_node_with_a_damaged_record_stops_and_says_so_while_the_others_go_on(running: Running) -> None:
     node = running.cluster.nodes[1]
     with running.client() as client:

@@ -23,7 +23,7 @@ from holdfast.chaos.nemesis.processes import caught_up, kill, pause, rolling_res
 from holdfast.chaos.world import World
 from holdfast.client import errors
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.requires("cc")]
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,4 @@
-"""`holdfast-chaos` as people use it: a run with its report, and nothing left behind, however it ends.
-
-Needs iproute2, nftables and user namespaces or root (`make chaos-tools`); without them these tests fail.
-"""
+"""`holdfast-chaos` as people use it: a run with its report, and nothing left behind, however it ends."""
 
 import contextlib
 import json
@@ -12,6 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.processes import processes_of
 from support.running import eventually
 
 from holdfast.chaos import history, outcome
@@ -21,6 +19,7 @@ from holdfast.chaos.hosts.proxy import ProxyHost
 from holdfast.chaos.hosts.sandbox import command
 
 CHAOS = [sys.executable, "-m", "holdfast.chaos.cli"]
+NETWORK = pytest.mark.requires("namespaces", "ip", "nft")
 
 ECHO = """
 import socket, sys
@@ -82,23 +81,13 @@ print("as it should be")
 """
 
 
-def processes_of(folder: Path) -> list[int]:
-    """Processes that were started with this folder in their arguments, in whatever namespace."""
-    found = []
-    for entry in Path("/proc").iterdir():
-        try:
-            if entry.name.isdigit() and str(folder).encode() in (entry / "cmdline").read_bytes():
-                found.append(int(entry.name))
-        except OSError:
-            continue
-    return found
-
-
+@NETWORK
 @pytest.mark.parametrize("name", ["netns", "vswitch", "proxy"])
 def test_every_host_can_be_had_here(name: str) -> None:
     assert selection.impossible(name) == ""
 
 
+@NETWORK
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["netns", "vswitch"])
 def test_links_are_cut_and_spoiled_in_the_direction_that_was_asked_and_no_other(name: str, tmp_path: Path) -> None:
@@ -124,6 +113,7 @@ def test_the_proxy_refuses_to_cut_links_where_it_cannot_see_whose_connections_ar
         host.apply(LinkState())
 
 
+@pytest.mark.requires("namespaces", "ip")
 def test_an_enclosed_command_gives_its_status_hears_signals_and_sees_no_other_process() -> None:
     assert subprocess.run(command(["sh", "-c", "exit 7"]), check=False).returncode == 7
     seen = subprocess.run(command(["sh", "-c", "echo $$; ls /proc | grep -c '^[0-9]'"]), capture_output=True, text=True)
@@ -138,6 +128,7 @@ def test_an_enclosed_command_gives_its_status_hears_signals_and_sees_no_other_pr
     process.stdout.close()
 
 
+@NETWORK
 @pytest.mark.slow
 def test_a_run_passes_and_leaves_its_report_and_nothing_secret(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "--seed", "7", "--minutes", "0.15", "--out", str(tmp_path)]
@@ -161,6 +152,7 @@ def test_a_run_passes_and_leaves_its_report_and_nothing_secret(tmp_path: Path) -
     assert not processes_of(tmp_path)
 
 
+@NETWORK
 @pytest.mark.slow
 @pytest.mark.parametrize("host", ["netns", "proxy"])
 def test_nothing_is_left_when_the_harness_is_killed_with_sigkill(host: str, tmp_path: Path) -> None:
@@ -175,6 +167,7 @@ def test_nothing_is_left_when_the_harness_is_killed_with_sigkill(host: str, tmp_
     eventually(lambda: not processes_of(tmp_path), "every process has ended")
 
 
+@NETWORK
 @pytest.mark.slow
 def test_a_run_that_is_terminated_heals_everything_and_has_failed(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "--seed", "5", "--out", str(tmp_path)]
@@ -216,6 +209,7 @@ def test_an_upgrade_from_nothing_is_not_run_and_one_from_the_same_installation_i
     assert "is the installation that runs now" in done.stderr
 
 
+@NETWORK
 @pytest.mark.slow
 def test_runs_beside_each_other_end_together_when_asked_and_say_what_they_were(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "brief", "pause-all", "--jobs", "2", "--seed", "5", "--out", str(tmp_path)]

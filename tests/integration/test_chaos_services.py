@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from support.chaos_world import loopback_world
+from support.prerequisites import require
 from support.running import eventually, eventually_passes
 
 from holdfast.chaos.nemesis.certificates import certificate_file, expiring_certificate
@@ -157,6 +158,7 @@ print("done")
 
 def enclosed(script: str, folder: Path) -> None:
     """Run it in a mount namespace of its own, as the harness is."""
+    require("namespaces")
     namespace = ["unshare", "--mount", *([] if os.geteuid() == 0 else ["--user", "--map-root-user"])]
     done = subprocess.run(
         [*namespace, sys.executable, "-c", script, str(folder)],

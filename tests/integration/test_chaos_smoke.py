@@ -1,7 +1,5 @@
 """The scenarios with the tag `smoke`: a cluster that is parted and whose leader is killed, and clusters with known
 bugs, which the harness must notice.
-
-Needs iproute2, nftables, user namespaces or root, and a C compiler (`make chaos-tools`); without them these tests fail.
 """
 
 import subprocess
@@ -12,9 +10,8 @@ import pytest
 
 from holdfast.chaos import catalogue, outcome
 from holdfast.chaos.hosts import selection
-from holdfast.chaos.hosts.tools import compiler
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip", "nft", "cc")]
 
 CHAOS = [sys.executable, "-m", "holdfast.chaos.cli"]
 SMOKE = [name for name in catalogue.names() if "smoke" in catalogue.load(name).tags]
@@ -28,7 +25,6 @@ def run(name: str, folder: Path) -> outcome.Outcome:
 
 
 def test_this_machine_can_inject_every_fault_of_every_scenario() -> None:
-    assert compiler(), "there is no C compiler: make chaos-tools"
     reasons = {name: selection.choose(catalogue.load(name).all_needs)[1] for name in catalogue.names()}
     assert not any(reasons.values()), reasons
 

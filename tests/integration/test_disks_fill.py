@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.chaos.hosts import sandbox
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip")]
 
 SCRIPT = """
 import os, secrets, sys, time

@@ -41,6 +41,7 @@ def kill_leader(running: Running) -> LocalNode:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_a_rekey_survives_its_leaders_and_the_new_shares_unseal_everything(
     running: Running, writers: list[Writer]
 ) -> None:
@@ -86,6 +87,7 @@ def test_a_rekey_survives_its_leaders_and_the_new_shares_unseal_everything(
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_a_rotation_and_the_re_encryption_go_on_when_the_leader_is_killed(
     running: Running, writers: list[Writer]
 ) -> None:

@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from support.running import Running, eventually, own_cluster, with_leases
 
 from holdfast.client import Client, errors
@@ -27,6 +28,7 @@ def test_never_more_leases_live_than_may_whichever_nodes_are_asked_and_whoever_l
         fill(running, client, "lease")
 
 
+@pytest.mark.slow
 def test_never_more_leases_live_than_may_while_leaders_are_killed_under_those_who_ask(running: Running) -> None:
     with running.client(*running.cluster.addresses, timeout_s=60) as client:
         begin(client, "stormy")

@@ -8,6 +8,8 @@ import pytest
 from support.command import Holdfast
 from support.moto_server import ENVIRONMENT, REGION, MotoServer, moto_server
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[MotoServer]:

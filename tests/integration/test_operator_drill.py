@@ -73,6 +73,7 @@ def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(producti
     assert not list(tmp_path.glob("holdfast-drill-*"))
 
 
+@pytest.mark.slow
 def test_a_rehearsal_does_what_the_runbook_says(production: FakeNode, tmp_path: Path) -> None:
     config = tmp_path / "node.yaml"
     config.write_text("seal: {quorum_loss_grace: 4s, on_quorum_return: manual}\n")

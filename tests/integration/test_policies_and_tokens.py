@@ -94,6 +94,7 @@ def kill_leader(running: Running) -> frozenset[bytes]:
     return found
 
 
+@pytest.mark.slow
 def test_an_engine_is_enabled_moved_and_disabled_while_leaders_are_killed_and_leaves_nothing(running: Running) -> None:
     root = Holdfast(running)
     before = kill_leader(running)

@@ -72,6 +72,7 @@ def await_contact(running: Running, nodes: Sequence[LocalNode]) -> None:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_of_five_nodes_split_three_to_two_the_two_seal_and_the_three_never_notice() -> None:
     seal = {"quorum_loss_grace": f"{GRACE_S}s", "on_quorum_return": "manual"}
     with partitionable_cluster(5, seal) as (running, partition):
@@ -140,6 +141,7 @@ class Reader(threading.Thread):
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_a_node_that_slept_longer_than_the_grace_serves_no_stale_read_after_waking() -> None:
     with running_cluster(3, prepare=configured(seal={"quorum_loss_grace": GRACE_S})) as running:
         put_kept(running)
@@ -176,6 +178,7 @@ def test_switched_off_a_node_without_quorum_keeps_its_keys() -> None:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_with_peers_the_minority_comes_back_without_a_person_and_so_does_a_restarted_node() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "peers"}
     with partitionable_cluster(5, seal) as (running, partition):
@@ -200,6 +203,7 @@ def test_with_peers_the_minority_comes_back_without_a_person_and_so_does_a_resta
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_with_manual_one_ceremony_unseals_every_node_that_can_be_reached() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "manual"}
     with partitionable_cluster(5, seal) as (running, partition):

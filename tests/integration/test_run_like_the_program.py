@@ -66,10 +66,10 @@ def test_it_has_the_descriptors_that_the_shell_gave_it(running: Running, tmp_pat
 
 
 ECHO = """
-import signal, sys
+import os, signal, sys
 signal.alarm(60)
-signal.signal(signal.{0}, lambda *_: print("got it", flush=True))
-print("ready", flush=True)
+signal.signal(signal.{0}, lambda *_: os.write(1, b"got it\\n"))  # print raises if it interrupts another print
+os.write(1, b"ready\\n")
 sys.stdin.read()
 """
 
@@ -149,7 +149,7 @@ def stop(*_):
     print("went 2 on", flush=True)
     os._exit(0)
 signal.signal(signal.SIGTSTP, stop)
-print("ready", flush=True)
+os.write(1, b"ready\\n")  # the handler must not interrupt a print
 while True:
     signal.pause()
 """

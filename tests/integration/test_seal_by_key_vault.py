@@ -33,6 +33,7 @@ def vault(running: Running, tmp_path_factory: pytest.TempPathFactory) -> tuple[A
     )
 
 
+@pytest.mark.slow
 def test_a_wrap_opens_after_the_key_was_rotated_and_not_when_it_was_changed(vault) -> None:
     azure, credentials = vault
     one = ByProcess("azurekeyvault", {"vault": azure.url, "key": "seal"}, credentials)

@@ -152,6 +152,7 @@ def test_restarted_nodes_are_unsealed_by_whichever_provider_lives_and_by_the_sha
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_the_minority_of_a_healed_split_comes_back_by_itself_and_what_people_sealed_does_not(tmp_path: Path) -> None:
     seal = section({"dev": {"type": "age", "identity_file": identity(tmp_path)}}, quorum_loss_grace="5s")
     with partitionable_cluster(5, seal) as (running, partition):

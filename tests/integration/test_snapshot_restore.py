@@ -116,6 +116,7 @@ def test_a_flipped_byte_is_refused_by_the_client_and_by_the_node_before_anything
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("who", ["a follower", "the leader", "all"])
+@pytest.mark.slow
 def test_whoever_is_killed_while_the_state_is_replaced_it_is_the_old_or_the_new_one_everywhere(
     running: Running, tmp_path: Path, who: str
 ) -> None:
@@ -159,6 +160,7 @@ def test_whoever_is_killed_while_the_state_is_replaced_it_is_the_old_or_the_new_
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_a_node_that_was_away_fetches_the_snapshot_when_it_is_back(running: Running, tmp_path: Path) -> None:
     fill(running, 9)
     file = saved(running, tmp_path / "nine.hfsnap")
@@ -175,6 +177,7 @@ def test_a_node_that_was_away_fetches_the_snapshot_when_it_is_back(running: Runn
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_writes_that_begin_after_a_restore_under_load_are_never_lost(running: Running, tmp_path: Path) -> None:
     fill(running, 20)
     file = saved(running, tmp_path / "twenty.hfsnap")
@@ -214,6 +217,7 @@ def test_writes_that_begin_after_a_restore_under_load_are_never_lost(running: Ru
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.slow
 def test_a_snapshot_of_another_cluster_needs_force_and_brings_its_own_shares(running: Running, tmp_path: Path) -> None:
     file = tmp_path / "foreign.hfsnap"
     with running_cluster(1) as other:

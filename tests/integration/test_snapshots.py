@@ -21,6 +21,7 @@ def reads_everything(running: Running, node: LocalNode, name: str) -> None:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.slow
 def test_a_node_that_was_away_until_the_log_was_trimmed_returns_by_a_snapshot(running: Running) -> None:
     away = away_until_trimmed(running, "first", writes=WRITES)
     before = len(events(away, "snapshot_installed"))

@@ -177,6 +177,7 @@ def test_an_agent_that_is_to_end_writes_all_files_once(running: Running, holdfas
 # --- other applications
 
 
+@pytest.mark.requires("node")
 def test_an_application_logs_people_in_by_a_standard_client(running: Running, holdfast: Holdfast, phone: Phone) -> None:
     address, ca = running.cluster.nodes[1].api_address, str(running.cluster.ca_file.resolve())
     holdfast(f"write identity/oidc/config issuer=https://{address}")

@@ -120,6 +120,7 @@ class Life:
             self.world.pause(leader.node_id, 0.1 + 0.5 * self._random.random())
 
 
+@pytest.mark.slow
 def test_nobody_is_elected_while_a_lease_holds() -> None:
     reads = 0
     for seed in range(LIVES):
@@ -129,6 +130,7 @@ def test_nobody_is_elected_while_a_lease_holds() -> None:
     assert reads > 10 * LIVES
 
 
+@pytest.mark.slow
 def test_nobody_is_elected_while_a_lease_holds_with_mixed_election_timeouts() -> None:
     """Every start draws another timeout. A tolerance of 0 is the timing of 0.2.0; `released` nodes are 0.1.0."""
     reads = elections = 0

@@ -5,8 +5,10 @@ counts the skipped tests by reason, and with `--no-skips` any skip fails the run
 tests/install-system-deps.
 """
 
+import functools
 import os
 import shutil
+import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
@@ -30,7 +32,9 @@ _FILES = {
 
 
 def require(name: str) -> str:
-    """Return the path of a program, or skip the calling test if it is absent. "root" skips for every other user."""
+    """Return the path of a program, or skip the calling test if it is absent.
+
+    Two names are privileges: "root", and "namespaces" for root or unprivileged user namespaces."""
     found = _find(name)
     if found is None:
         pytest.skip(_NEEDS + name)
@@ -40,6 +44,8 @@ def require(name: str) -> str:
 def _find(name: str) -> str | None:
     if name == "root":
         return name if os.geteuid() == 0 else None
+    if name == "namespaces":
+        return name if _can_create_namespaces() else None
     if name in _FILES:
         return next((str(path) for path in _FILES[name] if path.exists()), None)
     installed = [_VENV / prefix / "bin" for prefix in ("vault", "kubernetes", "rabbitmq", "terraform", "newest-python")]
@@ -49,12 +55,19 @@ def _find(name: str) -> str | None:
     return shutil.which(name, path=os.pathsep.join(map(str, [*system, *installed])))
 
 
+@functools.cache
+def _can_create_namespaces() -> bool:
+    """Many containers and some distributions deny this to ordinary users."""
+    command = [require("unshare"), "--map-root-user", "--net", "--pid", "--fork", "--mount-proc", "true"]
+    return os.geteuid() == 0 or subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--no-skips", action="store_true", help="fail if any test is skipped")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", 'requires(*names): skip unless these programs are installed ("root": the user)')
+    config.addinivalue_line("markers", "requires(*names): call `require` with each name before the test is set up")
     config.pluginmanager.register(_Skips(config))
 
 
@@ -92,9 +105,10 @@ class _Skips:
         terminalreporter.section(f"skipped tests: {self._reasons.total()}", yellow=True)
         for reason, count in sorted(self._reasons.items()):
             write(f"{count:5}  {reason}")
-        if self._reasons.keys() - {_NEEDS + "root"}:
+        privileges = {_NEEDS + "root", _NEEDS + "namespaces"}
+        if self._reasons.keys() - privileges:
             write("To install the missing programs, run `make system-deps`.")
-        if _NEEDS + "root" in self._reasons:
-            write("To include the tests that need root, run the same command as root.")
+        if self._reasons.keys() & privileges:
+            write("To include the tests that need root or namespaces, run the same command as root.")
         if self._forbidden:
             write("FAILED: --no-skips does not allow skipped tests.", red=True)

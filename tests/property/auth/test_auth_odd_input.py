@@ -6,9 +6,12 @@ import json
 from datetime import UTC, datetime
 from typing import Any
 
-from hypothesis import given
+import pytest
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from hypothesis import example, given
 from hypothesis import strategies as st
-from support.client_certificates import Authority
+from support.client_certificates import Authority, certificate_of
 
 from holdfast.auth.aws import documents, signed_message, signed_request
 from holdfast.auth.cert import bindings, revocation
@@ -44,11 +47,28 @@ def test_a_signed_request_is_refused_or_read(url: str, body: bytes, headers: Any
         signed_request.read(data, "https://sts.amazonaws.com", "", (), NOW)
 
 
-@given(JSON | st.binary(), st.text())
-def test_a_document_is_refused_or_read(said: Any, signature: str) -> None:
-    text = said if isinstance(said, bytes) else json.dumps(said).encode()
-    with contextlib.suppress(Refused):
-        documents.verified({"pkcs7": "", "identity": encoded(text), "signature": signature}, [AUTHORITY.pem])
+SIGNER = rsa.generate_private_key(65537, 2048)
+SIGNER_PEM = certificate_of(SIGNER)
+FIELDS = ("instanceId", "accountId", "region", "imageId", "pendingTime")
+
+
+@given(st.binary(), st.text() | st.binary().map(encoded))
+def test_a_document_with_a_wrong_signature_is_refused(text: bytes, signature: str) -> None:
+    with pytest.raises(Refused, match=r"signature|has signed"):
+        documents.verified({"pkcs7": "", "identity": encoded(text), "signature": signature}, [SIGNER_PEM])
+
+
+@given(JSON | st.binary() | st.fixed_dictionaries(dict.fromkeys(FIELDS, st.text() | JSON)))
+@example(dict.fromkeys(FIELDS, "text"))
+def test_a_signed_document_is_read_if_it_has_every_field_and_refused_otherwise(content: Any) -> None:
+    text = content if isinstance(content, bytes) else json.dumps(content).encode()
+    signature = SIGNER.sign(text, padding.PKCS1v15(), hashes.SHA256())
+    data = {"pkcs7": "", "identity": encoded(text), "signature": encoded(signature)}
+    if isinstance(content, dict) and all(isinstance(content.get(name), str) for name in FIELDS):
+        assert documents.verified(data, [SIGNER_PEM]).instance_id == content["instanceId"]
+    else:
+        with pytest.raises(Refused, match=r"^the document cannot be read"):
+            documents.verified(data, [SIGNER_PEM])
 
 
 PARTS = st.recursive(

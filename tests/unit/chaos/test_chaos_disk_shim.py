@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.examples import examples
+from support.prerequisites import require
 
 from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
 from holdfast.chaos.nemesis.preload import compiled, preload
@@ -50,6 +51,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory) -> Path:
+    require("cc")
     return compiled(SOURCE, tmp_path_factory.mktemp("shim"))
 
 

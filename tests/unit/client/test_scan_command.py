@@ -74,6 +74,7 @@ def test_what_is_no_text_is_counted(folder: Path) -> None:
     assert ended.code == 0
 
 
+@pytest.mark.requires("git")
 @pytest.mark.parametrize("repository", [True, False])
 def test_what_git_ignores_is_left_out_unless_git_has_it(folder: Path, repository: bool) -> None:
     (folder / "sub").mkdir()
@@ -91,6 +92,7 @@ def test_what_git_ignores_is_left_out_unless_git_has_it(folder: Path, repository
     assert len(places(scan("-format=json -ignored ."))) == 6
 
 
+@pytest.mark.requires("git")
 def test_a_program_that_a_repository_names_is_not_run(folder: Path) -> None:
     subprocess.run(["git", "init", "-q"], check=True)
     (folder / "spy").write_text("#!/bin/sh\ntouch ran\n")

@@ -24,6 +24,7 @@ async def node_with(policy: str = "") -> tuple[CoreNode, str]:
     return node, made["client_token"]
 
 
+@pytest.mark.slow
 async def test_the_document_of_everything_is_valid_openapi_and_describes_every_operation() -> None:
     node, _ = await node_with()
     found = await node.ask("read", "sys/internal/specs/openapi")

@@ -159,6 +159,7 @@ async def _odd(trial: Trial, one: Declared) -> None:
             await trial.served_or_refused(one, needed, what=f"a path with {name[:20]!r}", path=path)
 
 
+@pytest.mark.slow
 async def test_odd_values_are_served_or_refused_without_a_trace(caplog: pytest.LogCaptureFixture) -> None:
     """What the forms take and nobody sends: no handler fails at it, and none repeats it in a refusal."""
     await _try_all(caplog, _odd)

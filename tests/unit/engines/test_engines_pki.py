@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
+from support.core_node import CoreNode
 from support.pki_node import WEB, crl, issued, parsed, pki, work
 from support.pki_samples import request
 
@@ -349,18 +350,33 @@ async def test_not_after_stays_within_the_role() -> None:
     )
 
 
+def ocsp_request(certificate: x509.Certificate, issuer: x509.Certificate, digest: hashes.HashAlgorithm) -> str:
+    builder = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, digest)
+    request = builder.add_extension(x509.OCSPNonce(b"once"), critical=False).build()
+    return base64.b64encode(request.public_bytes(Encoding.DER)).decode()
+
+
+async def issued_for_ocsp_by_get() -> tuple[CoreNode, x509.Certificate, x509.Certificate]:
+    """A node, a certificate and its issuer whose OCSP requests fit into a path, which cannot contain "//".
+
+    The issuer's hashes and the serial number are random, so about one attempt in twenty has to be repeated."""
+    while True:
+        node = await pki()
+        made = await node.ask(
+            "update", "pki/intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"}
+        )
+        signed = await node.ask("update", "pki/root/sign-intermediate", {"csr": made["csr"], "common_name": "Below"})
+        brought = await node.ask("update", "pki/intermediate/set-signed", {"certificate": signed["certificate"]})
+        await node.ask("update", "pki/config/issuers", {"default": brought["imported_issuers"][0]})
+        certificate, issuer = await issued(node, ttl="1h"), parsed(signed)
+        if not any("//" in ocsp_request(certificate, issuer, digest) for digest in (hashes.SHA1(), hashes.SHA256())):
+            return node, certificate, issuer
+
+
 async def test_ocsp_says_whether_a_certificate_counts() -> None:
-    node = await pki()
-    made = await node.ask("update", "pki/intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
-    signed = await node.ask("update", "pki/root/sign-intermediate", {"csr": made["csr"], "common_name": "Below"})
-    brought = await node.ask("update", "pki/intermediate/set-signed", {"certificate": signed["certificate"]})
-    await node.ask("update", "pki/config/issuers", {"default": brought["imported_issuers"][0]})
-    certificate, root = await issued(node, ttl="1h"), parsed(signed)
+    node, certificate, root = await issued_for_ocsp_by_get()
     for digest in (hashes.SHA1(), hashes.SHA256()):
-        builder = ocsp.OCSPRequestBuilder().add_certificate(certificate, root, digest)
-        requests = (builder.add_extension(x509.OCSPNonce(b"once%d" % one), critical=False).build() for one in range(99))
-        texts = (base64.b64encode(one.public_bytes(Encoding.DER)).decode() for one in requests)
-        encoded = next(text for text in texts if "//" not in text)  # the gateway takes the others apart
+        encoded = ocsp_request(certificate, root, digest)
         for operation, path, data in (
             ("update", "pki/ocsp", {"request": encoded}),
             ("read", f"pki/ocsp/{encoded}", {}),
