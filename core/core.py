@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.cluster.raft.consensus import Role
-from holdfast.core import audit, tokens
+from holdfast.core import audit, request_data, tokens
 from holdfast.core.audit import AuditTrail
 from holdfast.core.call import Admitted, Call
 from holdfast.core.deadline import Deadline
@@ -79,6 +79,8 @@ class Core(CoreParts):
             return Response()
         if not request.leave and (action := self._router.action(request)) is not None:
             return await self._actions.handle(request, action)
+        if request.data and request_data.has_many_values(request):
+            request = await self._prepare(request)
         self._check_serving()
         if self._in_flight >= self._limits.in_flight_max:
             raise Overloaded("this node handles as many requests as it may: use another node or back off")

@@ -12,14 +12,13 @@ proposed later than 90 s after it, which leaves 30 s for clocks that run at diff
 from __future__ import annotations
 
 import hashlib
-import json
-from collections.abc import Mapping
-from typing import Any
 
 import msgspec
 
 from holdfast.core import response_codec
+from holdfast.core.deadline import Deadline
 from holdfast.core.request import Request, RequestId, Response
+from holdfast.core.request_data import canonical_json
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument, OutcomeUnknown, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, RequestRecord
@@ -43,8 +42,6 @@ _SMALL_RECORD_BYTES = 4096
 _NOT_RECORDED = Response(
     warnings=("the write took effect, but its response was lost and was too large to record: do not repeat the write",)
 )
-
-_CANONICAL = json.JSONEncoder(sort_keys=True, separators=(",", ":"), check_circular=False)
 
 _DAMAGED = "a request record does not parse: restore this node from its peers"
 
@@ -70,6 +67,15 @@ def check(request_id: RequestId) -> None:
         )
 
 
+def start_deadline(request_id: RequestId | None, timeout_s: float) -> Deadline:
+    """The deadline of a request that is about to wait in a queue. Its age does not grow there, so the time that is left
+    afterwards must become its timeout. Raises as `check`."""
+    if request_id is None:
+        return Deadline(timeout_s)
+    check(request_id)
+    return Deadline(min(timeout_s, (PROPOSE_AGE_MS_MAX - request_id.age_ms) / 1000))
+
+
 def aged(request_id: RequestId, waited_s: float) -> RequestId:
     """As old as it is if it has waited so long before it was read. Raises Unavailable when it may be too old then."""
     if not waited_s:
@@ -87,7 +93,7 @@ def fingerprint(request: Request) -> bytes:
     digest = hashlib.sha256()
     for part in (request.operation.value.encode(), request.path.encode(), request.token.encode(errors="surrogatepass")):
         digest.update(len(part).to_bytes(8, "big") + part)
-    digest.update(_canonical(request.data))
+    digest.update(canonical_json(request).encode())
     if request.wrap_ttl_s:
         digest.update(request.wrap_ttl_s.to_bytes(8, "big"))
     if request.namespace:
@@ -95,11 +101,6 @@ def fingerprint(request: Request) -> bytes:
     if request.mfa:
         digest.update("\0".join(("", "mfa", *request.mfa)).encode(errors="surrogatepass"))
     return digest.digest()
-
-
-def _canonical(data: Mapping[str, Any]) -> bytes:
-    """Equal JSON objects in equal bytes, whatever the order of their members."""
-    return _CANONICAL.encode(data).encode()
 
 
 class Recorder:

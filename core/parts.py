@@ -12,7 +12,7 @@ import msgspec
 from holdfast.cluster.alarms import Alarms
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core import idempotency
+from holdfast.core import idempotency, request_data
 from holdfast.core.acting import Acting
 from holdfast.core.actions import Actions
 from holdfast.core.admission import Admission
@@ -52,7 +52,6 @@ from holdfast.core.worker_pool import KNOWN_WAITING_MAX, OUTSIDE_MAX, STRANGERS_
 from holdfast.core.wrapping.engine import wrapping_mounts
 from holdfast.core.write_path import Writes
 from holdfast.core.write_retries import WriteRetries
-from holdfast.proto import json_codec
 from holdfast.proto.errors import (
     AuditFailed,
     Fatal,
@@ -65,11 +64,6 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.cache import RecordCache
 
 T = TypeVar("T")
-
-_ENVELOPE_BYTES = 64 * 1024
-"""What a request may hold beside the data that an engine stores (options, wrapping), in bytes of JSON."""
-
-_ENVELOPE_DEPTH = 4
 
 LEADER_WAIT_S = 10.0
 """How long a read waits for a leader at most: elections take a second, and who has more time asks again. Its client
@@ -184,6 +178,7 @@ class CoreParts(ABC):
         self._lease_quotas = lease_quotas
         self._in_flight = 0
         self._alarms = Alarms()
+        self._data_worker = WorkerPool(running_max=1, waiting_max=KNOWN_WAITING_MAX)
 
     def _together(self, requests: Sequence[Request]) -> ReadsTogether:
         begin = self._committer.transaction
@@ -209,17 +204,17 @@ class CoreParts(ABC):
         if self.refuse is not None:
             self.refuse()
 
+    async def _prepare(self, request: Request) -> Request:
+        """Check and encode data with many values in a thread, so that `_accept` and later steps need not."""
+        deadline = idempotency.start_deadline(request.request_id, request.timeout_s)
+        request = await self._data_worker.run(request_data.prepare, request)
+        return msgspec.structs.replace(request, timeout_s=deadline.remaining_s())
+
     def _accept(self, request: Request, deadline: Deadline | None = None) -> Call:
         """Refuse what is malformed, before anything is asked of anybody. deadline: in place of the request's."""
         canonical(request.namespace)
         split(request.path, request.operation)
-        if request.data:
-            json_codec.encode(
-                request.data,
-                field="data",
-                bytes_max=json_codec.DATA_BYTES_MAX + _ENVELOPE_BYTES,
-                depth_max=json_codec.DEPTH_MAX + _ENVELOPE_DEPTH,
-            )
+        request_data.check(request)
         timeout_s = request.timeout_s
         if request.request_id is not None:
             idempotency.check(request.request_id)

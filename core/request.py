@@ -53,6 +53,13 @@ class RequestId(msgspec.Struct, frozen=True):
         return f"<RequestId sequence={self.sequence} age_ms={self.age_ms}>"
 
 
+class PreparedData(Redacted, frozen=True):
+    """See `request_data.prepare`. data: the object that was checked and encoded."""
+
+    data: dict[str, Any]
+    canonical_json: str
+
+
 class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One operation on one path.
 
@@ -70,6 +77,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     certificates: the chain that the client proved to hold, PEM, its own first; for paths of auth methods only.
     leave: whether it is only to be seen to that its codes count and that others approve, because what it asks for is no
         write: an action, or a stream.
+    prepared: set by the core, for data with many values. It is not forwarded.
     authenticate_only: whether only the token is to be verified, on this node. A gateway sends this, without data,
         before it parses a large body.
     node_retries: whether this node retries a write across a leader change, under its own request id if there is none.
@@ -93,6 +101,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
     leave: bool = False
+    prepared: PreparedData | None = None
     authenticate_only: bool = False
     node_retries: bool = False
     forwarded_by: str = ""

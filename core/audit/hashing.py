@@ -30,7 +30,7 @@ class Detail(NamedTuple):
         return not json_codec.exceeds(value, values_max=self.values_max, name_chars_max=self.name_chars_max)
 
 
-AUTHENTICATED = Detail(values_max=4096, name_chars_max=128 * 1024)
+AUTHENTICATED = Detail(values_max=json_codec.MANY_VALUES, name_chars_max=128 * 1024)
 UNAUTHENTICATED = Detail(values_max=128, name_chars_max=2048)
 """For the data of a request without a valid token: a client that anyone can be must not fill the audit disk."""
 
@@ -63,7 +63,7 @@ class Hasher:
         one hash, of its JSON with sorted members and without spaces."""
         if detail.covers(value):
             return self._scrub(value)
-        return self.hash(json.dumps(value, sort_keys=True, separators=(",", ":")))
+        return self.hash(json.dumps(value, sort_keys=True, separators=(",", ":"), check_circular=False))
 
     def _scrub(self, value: Any) -> Any:
         if isinstance(value, str):

@@ -16,6 +16,7 @@ from holdfast.core.audit.hashing import AUTHENTICATED, KEY_PATH, UNAUTHENTICATED
 from holdfast.core.namespaces import Place
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, Response, StoredJson
+from holdfast.core.request_data import canonical_json, is_prepared
 from holdfast.core.scope import ROOT
 from holdfast.core.tokens import Known, TokenEntry
 from holdfast.proto.errors import HoldfastError
@@ -208,8 +209,7 @@ class AuditTrail:
         request = self._request
         place = self.place or Place(ROOT, "/".join(part for part in (request.namespace, request.path) if part))
         if self._hashed_data is None:
-            scrub = _scrubbed if self.token is not None else _scrub_unauthenticated
-            self._hashed_data = (scrub(hasher, request.data, self.clear_keys[0]),)
+            self._hashed_data = (self._hash_data(hasher),)
         return AuditEntry(
             type=kind,
             time=rfc3339(at or self._now()),
@@ -228,6 +228,12 @@ class AuditTrail:
             network_rule=self.network_rule,
             **({} if response is None else members_of(hasher, response, self.clear_keys[1])),
         )
+
+    def _hash_data(self, hasher: Hasher) -> Any:
+        if is_prepared(self._request):  # it has too many values to show
+            return hasher.hash(canonical_json(self._request))
+        scrub = _scrubbed if self.token is not None else _scrub_unauthenticated
+        return scrub(hasher, self._request.data, self.clear_keys[0])
 
     def _who(self, hasher: Hasher, made: TokenEntry | None = None) -> Asker:
         """made: stands in the place of the request's token."""

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 import msgspec
 
+from holdfast.core.idempotency import start_deadline
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.worker_pool import WorkerPool
 from holdfast.gateways.asgi import Receive
@@ -44,12 +45,17 @@ class BodyParser:
         """Have core reject the request, with rate limits and audit entries as usual, unless its token is valid."""
         await self._handle(msgspec.structs.replace(request_of(call, operation, path), authenticate_only=True))
 
-    async def parse(self, call: Call, operation: Operation, path: str, body: bytes, parse: Callable[[bytes], T]) -> T:
-        """`parse(body)`. A large body needs a valid token first, and one with many values is parsed in a thread."""
+    async def parse(
+        self, call: Call, operation: Operation, path: str, body: bytes, parse: Callable[[bytes], T]
+    ) -> tuple[T, Call]:
+        """`parse(body)`, and the call with the time that it has left. A large body needs a valid token first, and an
+        expensive one is parsed in a thread."""
         if not is_large(body):
-            return parse(body)
+            return parse(body), call
+        deadline = start_deadline(call.request_id, call.timeout_s)
         await self.authenticate(call, operation, path)
-        return await self._worker.run(parse, body) if _is_expensive(body) else parse(body)
+        parsed = await self._worker.run(parse, body) if _is_expensive(body) else parse(body)
+        return parsed, msgspec.structs.replace(call, timeout_s=deadline.remaining_s())
 
 
 async def whole_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:

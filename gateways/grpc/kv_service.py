@@ -66,7 +66,8 @@ class KvService:
         self, message: pb.PutRequest | pb.PatchRequest, call: Call, operation: Operation
     ) -> dict[str, Any]:
         path = _path(message.mount, "data", message.path)
-        data: dict[str, Any] = {"data": await self._bodies.parse(call, operation, path, message.data, parse_object)}
+        secret, call = await self._bodies.parse(call, operation, path, message.data, parse_object)
+        data: dict[str, Any] = {"data": secret}
         if message.HasField("cas"):
             if message.cas > CAS_MAX:
                 raise InvalidArgument("cas is not a version", field="cas")

@@ -41,7 +41,7 @@ class LogicalService:
             path = path.removesuffix("/")
         elif path.endswith("/"):
             raise InvalidArgument("path must not end with '/'; only a LIST names a folder", field="path")
-        data = await self._bodies.parse(call, operation, path, message.data, parse_object) if message.data else {}
+        data, call = await self._bodies.parse(call, operation, path, message.data or b"{}", parse_object)
         response = await self._handle(request_of(call, operation, path, data))
         return pb.ExecuteResponse(
             data=_data(response),

@@ -124,7 +124,7 @@ class VaultGateway:
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call
     ) -> Answer:
         """head: the request without its body."""
-        return await self._answer(await self._bodies.parse(call, head.operation, head.path, body, parse), call)
+        return await self._answer(*await self._bodies.parse(call, head.operation, head.path, body, parse))
 
     async def _answer(self, asked: VaultRequest, call: Call) -> Answer:
         if asked.help:

@@ -6,19 +6,25 @@ import asyncio
 import json
 from typing import Any
 
+import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.core_node import CoreNode, request_id
 from support.gateway import Meter, answered, told
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
+from holdfast.core import request_data
 from holdfast.core.audit import AuditBroker
+from holdfast.core.audit.hashing import KEY_PATH, Hasher
 from holdfast.core.plugin import batches
 from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.request import Operation, Request
 from holdfast.gateways.asgi import App, Event
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.azure.places import AzurePlaces
+from holdfast.gateways.common.bodies import BodyParser
+from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.common.limits import LIST_MESSAGE_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX
 from holdfast.gateways.grpc.frames import frame
@@ -26,7 +32,9 @@ from holdfast.gateways.grpc.gateway import GrpcGateway
 from holdfast.gateways.grpc.kv_service import KvService
 from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.gateways.grpc.rpc import methods_of
+from holdfast.proto.errors import InvalidArgument
 from holdfast.proto.v1 import kv_pb2, logical_pb2
+from holdfast.storage.transaction import Transaction
 
 MANY_VALUES = b'{"data":{"a":[1.10,1e+16,1E5,"\xf0\x9f\x98\x80"' + b",0" * 5000 + b"]}}"
 MANY_BYTES = b'{"data":{"a":"%b"}}' % (b"x" * UNAUTHENTICATED_BYTES_MAX)
@@ -183,6 +191,32 @@ async def test_long_names_are_one_hash_in_the_audit_entries_of_an_authenticated_
     await node.ask("update", "secret/data/a", {"data": {"a" * 1_000_000: 1}})
     await node.ask("read", "secret/data/a")
     assert [len(line) < 2000 for line in device.lines] == [True] * 4
+
+
+async def test_data_with_many_values_is_checked_hashed_and_idempotent_like_any_other() -> None:
+    device = Lines()
+    node = await CoreNode(audit=AuditBroker([device])).bootstrap()
+    data = {"data": {"b": [0] * 5000, "a": 1}}
+    written = [await node.ask("update", "secret/data/a", data, request_id=request_id(1)) for _ in range(2)]
+    assert [one["version"] for one in written] == [1, 1]
+    with pytest.raises(InvalidArgument, match="used for another request"):
+        await node.ask("update", "secret/data/a", {"data": {"b": [1] * 5000}}, request_id=request_id(1))
+    with pytest.raises(InvalidArgument, match="NaN"):
+        await node.ask("update", "secret/data/a", {**data, "ignored": float("nan")}, lenient=True)
+    hasher = await Transaction(node.consensus, node.barrier).parsed(KEY_PATH, Hasher.load)
+    assert json.loads(device.lines[0])["request"]["data"] == hasher.scrub(data)
+
+
+def test_a_copy_of_a_prepared_request_with_other_data_is_not_prepared() -> None:
+    prepared = request_data.prepare(Request(operation=Operation.UPDATE, path="a", data={"a": 1}))
+    assert request_data.canonical_json(msgspec.structs.replace(prepared, data={"b": 2})) == '{"b":2}'
+
+
+async def test_the_time_spent_on_a_large_body_counts_towards_the_age_of_its_request_id() -> None:
+    node = await CoreNode().bootstrap()
+    call = Call(id="", token=node.token, timeout_s=90, request_id=request_id(1, age_ms=60_000))
+    _, call = await BodyParser(node.core.handle).parse(call, Operation.UPDATE, "secret/data/a", MANY_VALUES, len)
+    assert call.timeout_s < 30
 
 
 async def test_a_batch_yields_by_time_and_not_by_count(monkeypatch: pytest.MonkeyPatch) -> None:
