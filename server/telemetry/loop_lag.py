@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
 import sys
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from types import FrameType
 from typing import NamedTuple
@@ -59,7 +61,10 @@ class LoopLagMonitor:
         self._on_stall = on_stall
         self._route = route
         self._clock = clock
-        self._log = QuietLog(structlog.get_logger(__name__), clock=clock, interval_s=LOG_INTERVAL_S)
+        self._logs = defaultdict[int, QuietLog](
+            lambda: QuietLog(structlog.get_logger(__name__), clock=clock, interval_s=LOG_INTERVAL_S)
+        )
+        """By the binary logarithm of the lag, so that a short stall does not suppress the report of a long one."""
         self._timer: asyncio.TimerHandle | None = None
         self._reports: set[asyncio.Task[None]] = set()
         self._due_s = self._cpu_s = 0.0
@@ -120,7 +125,7 @@ class LoopLagMonitor:
                 "request_id": request.id,
             }
         cause = "busy" if cpu_s > lag_s / 2 else "waiting"
-        self._log.warning(
+        self._logs[int(math.log2(lag_s / STALL_S))].warning(
             "event_loop_stalled", cause=cause, lag_s=round(lag_s, 3), cpu_s=round(cpu_s, 3), code=sample.code, **about
         )
 

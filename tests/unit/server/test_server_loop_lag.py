@@ -93,3 +93,11 @@ async def test_the_sampling_thread_sleeps_once_requests_have_stopped(monkeypatch
 async def test_a_route_never_quotes_the_path(path: str, route: str) -> None:
     node = await CoreNode().bootstrap()
     assert await node.core.inspector.route(node.request("read", path)) == route
+
+
+async def test_a_short_stall_does_not_suppress_the_report_of_a_long_one() -> None:
+    rig = Rig(await CoreNode().bootstrap())
+    with capture_logs() as logs:
+        for lag_s in (0.3, 0.4, 2.0):
+            await rig.monitor._report(lag_s, 0.0, loop_lag.Sample())
+    assert [line["lag_s"] for line in logs] == [0.3, 2.0]
