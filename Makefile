@@ -17,7 +17,7 @@ PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
 INSTALL := PYTHON=$(PYTHON) packaging/install-locked
 NODE_EXTRAS := server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp
 COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
-  --allow-unsafe --no-header
+  --no-emit-find-links --allow-unsafe --no-header
 
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process compiles the whole product again
 

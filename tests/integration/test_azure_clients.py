@@ -34,7 +34,7 @@ path "pki/*" { capabilities = ["create", "read", "update", "delete", "list"] }
 """
 
 ROOT = Path(__file__).parents[2]
-LATER = datetime(2035, 1, 2, 3, 4, 5, tzinfo=UTC)
+LATER = datetime(datetime.now(UTC).year + 9, 1, 2, 3, 4, 5, tzinfo=UTC)
 
 
 @pytest.fixture(scope="module")
