@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -20,6 +21,7 @@ from holdfast.proto.errors import InvalidArgument
 NAME_BYTES_MAX = 512
 """How long the name of who logs in may be."""
 
+_CHAIN_MAX = 16
 _BLOCK = re.compile("-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----")
 _STRINGS = frozenset((0x0C, 0x12, 0x13, 0x14, 0x16, 0x1B))
 """UTF8String, NumericString, PrintableString, T61String, IA5String and GeneralString of ASN.1."""
@@ -136,6 +138,25 @@ def chain_to(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -
     if ended:
         raise Refused("it has ended, or begins later")
     return own, *above[:1]
+
+
+def complete_chain(chain: Sequence[x509.Certificate], known: Sequence[x509.Certificate]) -> list[x509.Certificate]:
+    """Extend a chain above its trust anchor with the known CAs that signed it: any of them may have revoked it."""
+    complete = list(chain)
+    while len(complete) < _CHAIN_MAX:
+        issuer = next((one for one in known if one not in complete and _has_signed(one, complete[-1])), None)
+        if issuer is None:
+            break
+        complete.append(issuer)
+    return complete
+
+
+def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, TypeError, *_UNREADABLE):
+        return False
+    return True
 
 
 def _verified(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -> Sequence[x509.Certificate]:

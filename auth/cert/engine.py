@@ -137,7 +137,7 @@ class CertMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """See Periodic."""
-        return await lists.fetch_next(context, view)
+        return await lists.fetch_next(context, view, self.authorities)
 
 
 def _shown(ctx: HandlerContext) -> Shown:
@@ -172,8 +172,9 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, shown: Show
     """Raise Refused unless a role takes a certificate, from here, now."""
     check_network(ctx, role.params)
     bindings.check(role, shown)
-    chain = tuple(bindings.chain_to(bindings.read(role.certificate, "certificate"), shown, ctx.now))
-    await lists.check(view, chain, ctx.now)
+    anchors = bindings.read(role.certificate, "certificate")
+    chain = tuple(bindings.chain_to(anchors, shown, ctx.now))
+    await lists.check(view, bindings.complete_chain(chain, (*anchors, *shown.others)), ctx.now)
     if role.ocsp_enabled:
         if len(chain) < 2:
             raise Refused("no OCSP server can be asked without the certificate's authority: add it to the role's")

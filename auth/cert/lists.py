@@ -6,7 +6,7 @@ revoked/<name>   the list itself, DER
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -14,7 +14,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.auth.cert.revocation import Listed, check_listed, described, fetched, parsed
+from holdfast.auth.cert.revocation import Listed, check_listed, check_successor, described, fetched, parsed
 from holdfast.auth.http_client import BYTES_MAX, check_signed_url
 from holdfast.auth.records import Made, Records
 from holdfast.core.plugin import (
@@ -50,14 +50,17 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
             if listed is None or not listed.about(certificate):
                 continue
             issuer = chain[place + 1] if place + 1 < len(chain) else None
-            if issuer is None and place:
-                continue  # whom the role trusts
+            if issuer is None and place and certificate.issuer == certificate.subject:
+                continue  # a root CA
             check_listed(listed, await view.get(f"revoked/{name}") or b"", certificate, issuer, now)
 
 
-async def fetch_next(context: PeriodicContext, view: StorageView) -> bool:
+async def fetch_next(
+    context: PeriodicContext, view: StorageView, authorities: Callable[[StorageView], Awaitable[Sequence[str]]]
+) -> bool:
     """Fetch one list that is due. Returns whether there was one. One that does not come keeps no other waiting: those
-    that came last go first. Raises what kept it from coming when there is no other."""
+    that came last go first. Raises what kept it from coming when there is no other. authorities: returns the roles'
+    certificates, in PEM."""
     now, due = int(context.now.timestamp()), list[tuple[str, Listed]]()
     for name in await view.list("crls", limit=LISTS_MAX):
         listed = await view.parsed(f"crls/{name}", _listed)
@@ -71,8 +74,9 @@ async def fetch_next(context: PeriodicContext, view: StorageView) -> bool:
         try:
             found = parsed(await context.compute(fetched, listed.url))
             known = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
-            if found.last_update_utc < known.last_update_utc:  # whoever is in between may show one from before
-                raise Unavailable("the list is older than the one that is known")
+            check_successor(
+                found, known, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
+            )
         except (Unavailable, InvalidArgument) as error:
             problem = error
             continue

@@ -106,6 +106,28 @@ def check_listed(
         raise Revoked("the list of revoked certificates is overdue, and fail_open is false")
 
 
+def check_successor(
+    fetched_crl: x509.CertificateRevocationList, stored: x509.CertificateRevocationList, cas: Sequence[x509.Certificate]
+) -> None:
+    """Raise Unavailable unless a fetched CRL may replace the stored one; CRLs are usually fetched without TLS.
+
+    If its CA is not among `cas`, the signature is checked at each login instead, against the client's chain."""
+    signers = [ca for ca in cas if ca.subject == stored.issuer and _signed(stored, ca)]
+    if signers and not _signed(fetched_crl, signers[0]):
+        raise Unavailable("the fetched CRL is not signed by the CA of the stored one: write it again if the CA changed")
+    if _scope(fetched_crl) != _scope(stored):
+        raise Unavailable("the fetched CRL covers other certificates than the stored one: write it again if intended")
+    if fetched_crl.last_update_utc < stored.last_update_utc:
+        raise Unavailable("the list is older than the one that is known")
+
+
+def _scope(crl: x509.CertificateRevocationList) -> tuple[object, ...]:
+    """What decides which certificates a CRL covers."""
+    extensions = {one.oid: one.value for one in crl.extensions}
+    key_id = getattr(extensions.get(ExtensionOID.AUTHORITY_KEY_IDENTIFIER), "key_identifier", None)
+    return crl.issuer.public_bytes(), key_id, extensions.get(ExtensionOID.ISSUING_DISTRIBUTION_POINT)
+
+
 def _signed(found: x509.CertificateRevocationList, issuer: x509.Certificate) -> bool:
     try:
         return found.is_signature_valid(issuer.public_key())  # type: ignore[arg-type]

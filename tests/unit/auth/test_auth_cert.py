@@ -247,6 +247,34 @@ async def test_a_list_from_before_takes_no_newer_ones_place() -> None:
             assert "was revoked" in await refused(node, held)
 
 
+@pytest.mark.parametrize("with_root", [False, True])
+async def test_a_revoked_intermediate_that_the_role_names_lets_nobody_in(authority: Authority, with_root: bool) -> None:
+    office = Authority("Office CA", NOW, authority)
+    node, held = await node_with(office, certificate=office.pem + (authority.pem if with_root else "")), office.issue()
+    await node.ask("update", "auth/cert/crls/main", {"crl": authority.revoke()})
+    await login(node, held)
+    await node.ask("update", "auth/cert/crls/main", {"crl": authority.revoke(office.held)})
+    assert "was revoked" in await refused(node, held)
+
+
+@pytest.mark.parametrize(("name", "intermediate"), [("Other CA", False), ("Example CA", False), ("Other CA", True)])
+async def test_a_fetched_crl_of_another_ca_replaces_nothing(
+    authority: Authority, name: str, intermediate: bool
+) -> None:
+    issuer = Authority("Office CA", NOW, authority) if intermediate else authority
+    held = issuer.issue()
+    served = [issuer.revoke(held)]
+    with answering(lambda _: (200, served[0].encode())) as url:
+        node = await node_with(authority)
+        await node.ask("update", "auth/cert/crls/main", {"url": url})
+        work = node.periodic_work(CertMethod())
+        await work.step()
+        served[0] = Authority(name, NOW).revoke()
+        node.time += 3601
+        await work.step()
+        assert "was revoked" in await refused(node, held)
+
+
 def test_an_ocsp_answer_about_another_authority_says_nothing() -> None:
     authority, other, responder = Authority(), Authority("Other CA"), Authority("Responder")
     held, now, found = authority.issue(), datetime.now(UTC), []
