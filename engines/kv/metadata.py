@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.engines.kv.accesses import last
 from holdfast.engines.kv.details import all_details, details_in_list
 from holdfast.engines.kv.fields import MOUNT_SETTINGS, check_exists, patched, settings
 from holdfast.engines.kv.records import CONFIG, load, load_to_change, new_secret, not_found, read_settings, store
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
 from holdfast.engines.kv.rotation import shown_rotation
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
 _NOTHING = Response()
 
@@ -49,6 +49,9 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is None:
         raise not_found()
     changes = settings(ctx.data) | {"custom_metadata": patched(ctx.data, secret)}
+    exposes = any(changes.get(name, getattr(secret, name)) != getattr(secret, name) for name in ("key", "replicas"))
+    if exposes and not await ctx.allows(Operation.UPDATE, f"metadata/{ctx.fields['path']}"):
+        raise PermissionDenied("permission denied: changing key or replicas needs update on metadata/<path>, not patch")
     if any(change is not None for change in changes.values()):
         store(ctx, view, secret, secret.with_settings(**changes))
     return _NOTHING

@@ -10,7 +10,7 @@ from datetime import timedelta
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv.details import details_in_list
@@ -24,7 +24,7 @@ from holdfast.engines.kv.records import (
     secret_of,
     store,
 )
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 PERIOD_S = 10.0
 
@@ -61,6 +61,12 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
     window_s = ctx.data["recovery_window"]
     if window_s is None or (mount.purge_protection and window_s < mount.recovery_window_s):
         window_s = mount.recovery_window_s or (RECOVERABLE_S if ctx.data["recoverable"] else 0)
+    if window_s < mount.recovery_window_s and not await ctx.allows(Operation.UPDATE, f"purge/{ctx.fields['path']}"):
+        if not window_s:
+            raise PermissionDenied(
+                "permission denied: skipping the mount's recovery window needs update on purge/<path>"
+            )
+        window_s = mount.recovery_window_s  # AWS's clients always send a window
     if not window_s:
         remove(view, ctx.fields["path"], secret)
         return Response()

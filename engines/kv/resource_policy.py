@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.core.plugin import Caller, HandlerContext, Operation, StorageView
+from holdfast.engines.kv.fields import SETTINGS
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
@@ -56,9 +57,26 @@ _ACTIONS: Mapping[tuple[str, Operation], str] = {
 async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -> None:
     """Raise PermissionDenied where a secret's policy denies what is asked of it."""
     if secret.guarded and (text := await view.get(f"policy/{secret.id}")) is not None:
-        action = _ACTIONS.get((ctx.path.partition("/")[0], ctx.operation), "UpdateSecret")
-        if denies(statements_of(text.decode()), action, ctx.caller):
+        statements = statements_of(text.decode())
+        if any(denies(statements, action, ctx.caller) for action in _actions(ctx, secret)):
             raise PermissionDenied("permission denied: the secret's resource policy denies this")
+
+
+def _actions(ctx: HandlerContext, secret: Secret) -> set[str]:
+    """Return the action of a request's path, and those of the settings and tags that it changes."""
+    route = ctx.path.partition("/")[0]
+    action = _ACTIONS.get((route, ctx.operation), "UpdateSecret")
+    if route not in ("data", "metadata", "attributes") or ctx.operation in (Operation.READ, Operation.DELETE):
+        return {action}
+    sent = {name: value for name, value in (ctx.data.get("settings") or ctx.data).items() if value is not None}
+    tags = [value for value in (ctx.data.get("tags"), sent.get("custom_metadata")) if value is not None]
+    changes = set()
+    if sent.keys() & (SETTINGS.keys() - {"custom_metadata"}):
+        changes.add("UpdateSecret")
+    if any(value != secret.custom_metadata or route == "attributes" for value in tags):
+        changes.add("TagResource")
+    is_metadata_patch = (route, ctx.operation) == ("metadata", Operation.PATCH)
+    return changes if changes and is_metadata_patch else {action, *changes}
 
 
 def statements_of(text: str) -> Sequence[Mapping[str, Any]]:

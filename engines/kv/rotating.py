@@ -207,6 +207,8 @@ class _Turn:
 
     async def _content(self, secret: Secret, number: int) -> dict[str, Any]:
         _check_plain(secret.versions[number].key)
+        if secret.versions[number].attributes.disabled:
+            raise FailedPrecondition("a version that the rotation reads is disabled: enable it, or write a new one")
         stored = await self._view.get(body_of(secret, number))
         if stored is None:
             raise FailedPrecondition("the secret has no such value")

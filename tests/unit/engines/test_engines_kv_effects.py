@@ -1,0 +1,82 @@
+"""An effect that is denied on one route is denied on the others."""
+
+import json
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.rotation_rig import RotationRig
+
+from holdfast.proto.errors import PermissionDenied
+
+DAY_S = 86_400
+VALUE = {"data": {"a": "b"}}
+
+
+async def with_secret(path: str, *capabilities: str) -> tuple[CoreNode, str]:
+    """Return a node with the secret `app`, and a token with these capabilities on a path of its mount."""
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "secret/data/app", VALUE)
+    rule = f'path "secret/{path}" {{ capabilities = {json.dumps(capabilities)} }}'
+    await node.ask("update", "sys/policies/acl/app", {"policy": rule})
+    return node, await node.token_by("auth/token/create", {"policies": ["app"]})
+
+
+async def test_shortening_the_recovery_window_needs_the_right_to_purge() -> None:
+    node, token = await with_secret("metadata/*", "delete")
+    await node.ask("update", "secret/config", {"recovery_window": "30d"})
+    with pytest.raises(PermissionDenied, match="purge/"):
+        await node.ask("delete", "secret/metadata/app", {"recovery_window": 0}, token=token)
+    await node.ask("delete", "secret/metadata/app", {"recovery_window": 1}, token=token)
+    node.time += 29 * DAY_S
+    await node.ask("update", "secret/recover/app")
+    await node.ask("delete", "secret/metadata/app", {"recovery_window": 0})
+    assert (await node.ask("update", "secret/data/app", VALUE))["version"] == 1
+
+
+@pytest.mark.parametrize("change", [{"key": ""}, {"replicas": ["elsewhere"]}])
+async def test_the_right_to_tag_does_not_change_who_can_read(change: dict[str, Any]) -> None:
+    node, token = await with_secret("metadata/*", "patch")
+    await node.ask("patch", "secret/metadata/app", {"key": "transit/k"})
+    with pytest.raises(PermissionDenied, match="key or replicas"):
+        await node.ask("patch", "secret/metadata/app", change, token=token)
+    await node.ask("patch", "secret/metadata/app", {"key": "transit/k", "replicas": [], "max_versions": 3}, token=token)
+
+
+@pytest.mark.parametrize(
+    ("operation", "route", "data", "denied_by"),
+    [
+        ("update", "data", VALUE, ()),
+        ("update", "data", VALUE | {"tags": {}}, ()),
+        ("update", "data", VALUE | {"settings": {"key": ""}}, ("UpdateSecret",)),
+        ("update", "data", VALUE | {"tags": {"a": "b"}}, ("TagResource",)),
+        ("update", "data", VALUE | {"settings": {"custom_metadata": {"a": "b"}}}, ("TagResource",)),
+        ("patch", "metadata", {"max_versions": 1}, ("UpdateSecret",)),
+        ("patch", "metadata", {"tags": {"a": "b"}}, ("TagResource",)),
+        ("update", "metadata", {"custom_metadata": {"a": "b"}}, ("UpdateSecret", "TagResource")),
+        ("update", "attributes", {"tags": {"a": "b"}}, ("UpdateSecret", "TagResource")),
+    ],
+)
+async def test_a_resource_policy_denies_by_what_a_request_changes(
+    operation: str, route: str, data: dict[str, Any], denied_by: tuple[str, ...]
+) -> None:
+    for action in ("UpdateSecret", "TagResource"):
+        node, token = await with_secret("*", "update", "patch")
+        statement = {"Effect": "Deny", "Principal": "*", "Action": f"secretsmanager:{action}"}
+        await node.ask("update", "secret/resource-policy/app", {"policy": json.dumps({"Statement": statement})})
+        request = node.ask(operation, f"secret/{route}/app", data, token=token)
+        if action in denied_by:
+            with pytest.raises(PermissionDenied, match="resource policy"):
+                await request
+        else:
+            await request
+
+
+async def test_a_rotation_does_not_copy_a_disabled_version() -> None:
+    rig = RotationRig()
+    await rig.start()
+    await rig.ask("update", "data/app", {"data": {"password": "old", "api_key": "withdrawn"}, "enabled": False})
+    await rig.ask("update", "rotation/app")
+    await rig.passes()
+    assert "disabled" in (await rig.ask("read", "rotation/app"))["problem"]
+    assert len((await rig.ask("read", "metadata/app"))["versions"]) == 1
