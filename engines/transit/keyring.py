@@ -72,6 +72,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     key_size: of the type hmac, in bytes.
     auto_rotate_s: 0 for never.
     version_ttl_s: after which time versions that are made expire; 0 for never.
+    from_vault_api: preserves `obeys_deletion_allowed` once its versions are given attributes.
     """
 
     format: int = 1
@@ -94,6 +95,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     allow_rotation: bool = False
     backed_up: Moment | None = None
     restored: Moment | None = None
+    from_vault_api: bool = False
 
     @property
     def kind(self) -> KeyType:
@@ -104,6 +106,12 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def in_hsm(self) -> bool:
         """Whether its versions are in a hardware security module."""
         return bool(self.versions[self.latest].hsm)
+
+    @property
+    def obeys_deletion_allowed(self) -> bool:
+        """Whether an early purge needs `deletion_allowed`. It does not for a key that was created at `versions/`, where
+        every version gets attributes: Azure's clients cannot set that flag."""
+        return self.from_vault_api or any(version.attributes is None for version in self.versions.values())
 
     @property
     def rotates_at(self) -> datetime | None:

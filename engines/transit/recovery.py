@@ -86,6 +86,10 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
     deleted = await _load(view, name)
     if deleted.protected:
         raise FailedPrecondition("this key is under purge protection: it is removed when its time is over")
+    if deleted.key.obeys_deletion_allowed and not deleted.key.deletion_allowed:
+        raise FailedPrecondition(
+            "this key may not be purged before its time: recover it and set deletion_allowed at keys/<name>/config"
+        )
     _remove(view, name, deleted)
     return Response()
 

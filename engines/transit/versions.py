@@ -92,6 +92,7 @@ async def update(ctx: HandlerContext, view: StorageView) -> Response:
     name, key, number = await _asked(ctx, view)
     before = key.versions[number].attributes or Attributes()
     changed = _with(key, number, before.changed(ctx.data, ctx.now))
+    changed = msgspec.structs.replace(changed, from_vault_api=key.obeys_deletion_allowed)
     store.save(view, name, key, changed, {})
     return Response(data=await described(view, name, changed, number))
 

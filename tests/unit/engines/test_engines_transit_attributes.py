@@ -162,3 +162,17 @@ async def test_a_key_is_rotated_by_itself_after_a_version_was_imported() -> None
     node.time += 2 * DAY_S
     await work(node)
     assert (await node.ask("read", "transit/versions/k/latest"))["version"] == 3
+
+
+async def test_a_purge_obeys_deletion_allowed_of_a_key_from_vaults_api() -> None:
+    node = await transit()
+    await node.ask("update", "transit/keys/k")
+    for _ in range(2):
+        await node.ask("delete", "transit/versions/k")
+        with pytest.raises(FailedPrecondition, match="deletion_allowed"):
+            await node.ask("delete", "transit/deleted/k")
+        await node.ask("update", "transit/recover/k")
+        await node.ask("update", "transit/versions/k/1", {"tags": {"a": "b"}})
+    await node.ask("update", "transit/keys/k/config", {"deletion_allowed": True})
+    await node.ask("delete", "transit/versions/k")
+    await node.ask("delete", "transit/deleted/k")
