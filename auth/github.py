@@ -4,6 +4,8 @@ config         the organisation, and where GitHub's API is
 teams/<name>   what a team may do, at `map/teams/<name>`; "default" is everybody
 users/<name>   what somebody may do, at `map/users/<name>`
 seen/<name>    the teams that somebody was in at the last login, which renewals go by
+names/<id>     the name that an account had at its last login, so that it keeps its entity when it is renamed
+ids/<name>     the account that last logged in under a name
 
 The token goes to GitHub and is kept nowhere.
 """
@@ -65,10 +67,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 class Member(msgspec.Struct, frozen=True):
     """Somebody in the organisation. teams: their names, and those in addresses (slugs), as they are and in lower
-    case."""
+    case. id: the account's number, which survives a rename; 0 if unknown."""
 
     login: str
     teams: tuple[str, ...]
+    id: int = 0
 
 
 class GithubMethod:
@@ -109,7 +112,20 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     path, seen = f"seen/{found.login.lower()}", Entry(groups=found.teams)
     if await load(view, path) != seen:
         view.put(path, msgspec.msgpack.encode(seen))
-    return await _login_of(view, config, found)
+    login = await _login_of(view, config, found)
+    return msgspec.structs.replace(login, other_aliases=await _record_name(view, found))
+
+
+async def _record_name(view: StorageView, found: Member) -> tuple[str, ...]:
+    """Store the account's current name. Returns its previous name, unless another account has logged in under it."""
+    account = str(found.id).encode()
+    previous = (await view.get(f"names/{found.id}") or b"").decode()
+    is_own = bool(previous) and await view.get(f"ids/{previous.lower()}") == account
+    if is_own and previous == found.login:
+        return ()
+    view.put(f"names/{found.id}", found.login.encode())
+    view.put(f"ids/{found.login.lower()}", account)
+    return (previous,) if is_own else ()
 
 
 async def _login_of(view: StorageView, config: Config, found: Member) -> Login:
@@ -133,8 +149,8 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
         teams = [one for one in _listed(f"{base_url}/user/teams", token) if one["organization"]["id"] == organization]
         spelled = [str(team[key]) for team in teams for key in ("name", "slug")]
         names = {one for name in spelled for one in (name.lower(), name)}
-        return Member(str(who["login"]), tuple(sorted(names)))
-    except (KeyError, TypeError):
+        return Member(str(who["login"]), tuple(sorted(names)), int(who["id"]))
+    except (KeyError, TypeError, ValueError):
         raise Unavailable(f"{_WHO} answers otherwise than its API does: see base_url") from None
 
 

@@ -22,7 +22,16 @@ from typing import Any
 import msgspec
 
 from holdfast.auth.entries import POLICIES, Entries, is_plain, policies_of
-from holdfast.auth.ldap import DIRECTORY, directory_of, directory_shown, directory_stays, groups_now, noted
+from holdfast.auth.ldap import (
+    DIRECTORY,
+    account_facts,
+    check_active,
+    directory_of,
+    directory_shown,
+    directory_stays,
+    groups_now,
+    noted,
+)
 from holdfast.auth.ldap_search import Directory, Person, look_up
 from holdfast.auth.refusals import Refused, check_network, login_path
 from holdfast.auth.settings import Settings
@@ -112,7 +121,7 @@ class KerberosMethod:
         config, name, known = await _SETTINGS.find(view), metadata.get("user", ""), await _GROUPS.find(view)
         if config is None or metadata.get("realm") != config.realm:  # who has the name there is another
             return None
-        groups = await groups_now(ctx, view, name, None if known is None else known.directory)
+        groups = await groups_now(ctx, view, name, None if known is None else known.directory, metadata)
         return None if groups is None else await _login_of(view, config, name, groups)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
@@ -147,7 +156,13 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if not is_plain(name) or "/" in name:
         raise Refused("the principal is no plain name: see remove_instance_name")
     await _use_up(ctx, view, said.known_by)
-    return await _login_of(view, config, name, await noted(view, name, await _found(ctx, view, name)))
+    person = await _found(ctx, view, name)
+    check_active(ctx, person)
+    login = await _login_of(view, config, name, await noted(view, name, person))
+    # The principal is canonical, unless the directory says that it is a second name of another principal.
+    alias = person.alias.lower() if person.alias.lower() in person.names else name
+    others = tuple(one for one in person.names if one != alias)
+    return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=account_facts(person))
 
 
 async def _use_up(ctx: HandlerContext, view: StorageView, known_by: str) -> None:

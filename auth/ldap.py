@@ -6,6 +6,7 @@ groups/<name>     policies of a group
 seen/<name>       the groups that somebody was in at the last login, which renewals go by
 
 The password goes to the directory and is kept nowhere. Who is not known is refused as who has a wrong password.
+The entity alias and the lockout use the entry's canonical name, whichever of its names the user typed.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import msgspec
 
 from holdfast.auth.entries import NAME, POLICIES, WITH_GROUPS, Entries, Entry, is_plain, load, named, policies_of
 from holdfast.auth.http_client import trust_of
-from holdfast.auth.ldap_search import Directory, Person, look_up, recognise
+from holdfast.auth.ldap_search import Directory, Person, canonical_name, look_up, recognise
 from holdfast.auth.refusals import Refused, check_network, logs_in
 from holdfast.auth.settings import Settings
 from holdfast.core.plugin import (
@@ -33,10 +34,15 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REFUSED = "the user name or the password is wrong, or may not be used from here"
+
+_ACCOUNT, _USER_ENTRY, _HAS_PASSWORD = "ldap_account", "ldap_user_entry", "ldap_has_password"
+"""What a token records for its renewals (`Login.known`): the canonical name, the name of another entry in `users/` that
+applies, and whether the account had a password."""
 
 _DIRECTORY: Mapping[str, Field] = {
     "url": Text(
@@ -48,7 +54,10 @@ _DIRECTORY: Mapping[str, Field] = {
     "bindpass": Text("Their password.", secret=True),
     "userdn": Text("Below which people are."),
     "userattr": Text(
-        "The attribute that is the user name.", default="cn", pattern="[A-Za-z][A-Za-z0-9-]*", rule="an attribute"
+        "The attribute that is the user name and the entity alias; it must be unique.",
+        default="cn",
+        pattern="[A-Za-z][A-Za-z0-9-]*",
+        rule="an attribute",
     ),
     "userfilter": Text("What finds somebody, with {{.UserAttr}} and {{.Username}}.", bytes_max=4096),
     "discoverdn": Boolean("Whether people are searched for also without binddn.", default=False),
@@ -100,7 +109,12 @@ class LdapMethod:
                 "login/{name}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        logs_in(_REFUSED, _login), "Log in.", _LOGIN, alias=named, asks_outside=True
+                        logs_in(_REFUSED, _login),
+                        "Log in.",
+                        _LOGIN,
+                        alias=named,
+                        canonical_alias=_canonical_alias,
+                        asks_outside=True,
                     )
                 },
                 "Logs somebody in.",
@@ -114,8 +128,18 @@ class LdapMethod:
     ) -> Login | None:
         """See RenewsHolders: by the groups that the directory names now, as far as it can be asked."""
         name, config = metadata.get("username", ""), await _SETTINGS.find(view)
-        groups = await groups_now(ctx, view, name, None if config is None else config.directory)
-        return None if config is None or groups is None else await _login_of(view, config, name, groups)
+        groups = await groups_now(ctx, view, name, None if config is None else config.directory, metadata)
+        return None if config is None or groups is None else await _login_of(view, config, name, groups, metadata)
+
+
+async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
+    """See OperationSpec.canonical_alias. The directory is not asked about a login that is rejected without it."""
+    name, config = named(ctx), await _SETTINGS.find(view)
+    if config is None or not config.directory.searches or not is_plain(name):
+        return ""
+    if not contained(ctx.remote_address, config.params.token_bound_cidrs):
+        return ""
+    return await ctx.compute(canonical_name, config.directory, name)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -126,7 +150,31 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     found: Person | None = await ctx.compute(recognise, config.directory, name, ctx.data["password"])
     if found is None:
         raise Refused("the directory knows nobody by this name and password")
-    return await _login_of(view, config, name, await noted(view, name, found))
+    if found.problem:
+        raise Refused(found.problem)
+    check_active(ctx, found)
+    alias, known = found.alias.lower() or name, account_facts(found)
+    if alias in found.names:
+        known[_USER_ENTRY] = alias
+    others = tuple(one for one in dict.fromkeys((found.alias, *found.names)) if one and one != alias)
+    login = await _login_of(view, config, name, await noted(view, name, found), known)
+    return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=known)
+
+
+def account_facts(person: Person) -> dict[str, str]:
+    """Return what a renewal compares with the directory."""
+    facts = {_ACCOUNT: person.alias.lower(), _HAS_PASSWORD: "true" if person.has_password else ""}
+    return {name: value for name, value in facts.items() if value}
+
+
+def check_active(ctx: HandlerContext, person: Person) -> None:
+    """Raise Refused for an account that is disabled or has expired."""
+    if not _is_active(ctx, person):
+        raise Refused("the directory marks the account as disabled or expired")
+
+
+def _is_active(ctx: HandlerContext, person: Person) -> bool:
+    return not person.disabled and (person.expires is None or ctx.now.timestamp() < person.expires)
 
 
 async def noted(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
@@ -139,24 +187,34 @@ async def noted(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
 
 
 async def groups_now(
-    ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None
+    ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None, known: Mapping[str, str]
 ) -> tuple[str, ...] | None:
-    """The groups of somebody who has logged in; None when the directory knows them no more. Those of the last login
-    where it does not answer, or nobody may search in it."""
+    """Return the current groups of a token's holder, or those of the last login if the directory cannot be searched.
+
+    Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
+    account. known: holds the `account_facts` of the login."""
     seen = await load(view, f"seen/{name}") if name else None
-    if seen is None or directory is None or not (directory.binddn or directory.discoverdn):
+    if seen is None or directory is None or not directory.searches:
         return None if seen is None else seen.groups
     try:
         found: Person | None = await ctx.compute(look_up, directory, name)
     except Unavailable:
         return seen.groups
-    return None if found is None else await noted(view, name, found)
+    if found is None or not _is_active(ctx, found):
+        return None
+    facts = account_facts(found)
+    if any(fact in known and known[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
+        return None
+    return await noted(view, name, found)
 
 
-async def _login_of(view: StorageView, config: Config, name: str, groups: Sequence[str]) -> Login:
-    own = await load(view, f"users/{name}") or Entry()
-    every = tuple(dict.fromkeys((*groups, *own.groups)))
-    policies = {*config.params.token_policies, *own.policies}
+async def _login_of(
+    view: StorageView, config: Config, name: str, groups: Sequence[str], known: Mapping[str, str]
+) -> Login:
+    users = dict.fromkeys((name, known.get(_USER_ENTRY, name)))
+    own = [await load(view, f"users/{user}") or Entry() for user in users]
+    every = tuple(dict.fromkeys((*groups, *(group for entry in own for group in entry.groups))))
+    policies = {*config.params.token_policies, *(policy for entry in own for policy in entry.policies)}
     policies |= await policies_of(view, every)
     login = config.params.login(name, display_name=name, metadata={"username": name})
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=every)

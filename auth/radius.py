@@ -127,9 +127,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if not is_plain(name) or "/" in name:
         raise Refused("the name is written in a way that only the server takes for it")
     check_network(ctx, config.params)
-    if not await ctx.compute(accepted, config.server, name, ctx.data["password"]):
+    alias = await ctx.compute(accepted, config.server, name, ctx.data["password"])
+    if not alias:
         raise Refused("the RADIUS server does not accept this name and password")
-    return await _login_of(view, config, name)
+    login = await _login_of(view, config, name)
+    return msgspec.structs.replace(login, alias=alias, other_aliases=() if alias == name else (name,))
 
 
 async def _login_of(view: StorageView, config: Config, name: str) -> Login:
@@ -139,8 +141,9 @@ async def _login_of(view: StorageView, config: Config, name: str) -> Login:
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)))
 
 
-def accepted(server: Server, name: str, password: str) -> bool:
-    """Whether the server accepts somebody. Blocks. Raises Unavailable."""
+def accepted(server: Server, name: str, password: str) -> str:
+    """Authenticate a user. Returns the canonical name: the response's User-Name if it has one, or else `name`; "" for a
+    rejection. Blocks. Raises Unavailable."""
     try:
         from pyrad import packet
         from pyrad.client import Client, Timeout
@@ -158,7 +161,7 @@ def accepted(server: Server, name: str, password: str) -> bool:
     if server.nas_identifier:
         asked["NAS-Identifier"] = server.nas_identifier
     try:
-        return bool(client.SendPacket(asked).code == packet.AccessAccept)
+        response = client.SendPacket(asked)
     except Timeout:
         raise Unavailable(
             "the RADIUS server gives no answer that counts: see host, port and secret, and that it signs its answers"
@@ -168,6 +171,13 @@ def accepted(server: Server, name: str, password: str) -> bool:
         raise Unavailable(f"the RADIUS server cannot be asked: {type(error).__name__}") from None
     finally:
         client._CloseSocket()  # noqa: SLF001  (there is no other way)
+    if response.code != packet.AccessAccept:
+        return ""
+    return str(response.get(_USER_NAME, [b""])[0].decode(errors="backslashreplace")).lower() or name
+
+
+_USER_NAME = 1
+"""The attribute's number, by which pyrad returns bytes."""
 
 
 _ATTRIBUTES = """

@@ -150,6 +150,9 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     """What an auth method asks the core to make when it has recognised somebody. Durations are in seconds; 0 for none.
 
     alias: the name under which the method knows them, e.g. the user's.
+    other_aliases: other names of the same person, preferred first, that may have an entity here. If `alias` has
+        none, the first of those entities takes it. The others stay separate, but their disabled state and their MFA
+        requirements apply to the login.
     display_name: for people; the mount's path stands before it.
     metadata: shown with the token and in the audit log.
     alias_metadata: what of it is kept with the name in the identity store; all when None.
@@ -166,6 +169,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     alias: str
+    other_aliases: tuple[str, ...] = ()
     groups: tuple[str, ...] | None = None
     policies: tuple[str, ...] = ()
     display_name: str = ""

@@ -137,7 +137,7 @@ class Writes:
             await call.trail.decision()  # which a device may be there for by now that was not before
             return response
 
-        async with self._turn(call, admitted, meets):
+        async with self._turn(call, admitted, meets, await self._canonical_alias(begun, admitted)):
             try:
                 recent = self._runtime.now() - admitted.context.now < _DECIDED_AGO_MAX
                 return await self._committer.commit(
@@ -166,7 +166,16 @@ class Writes:
         elif call.committed:
             self._failed_logins.clear(*call.alias)
 
-    def _turn(self, call: Call, admitted: Admitted, meets: str) -> AbstractAsyncContextManager[None]:
+    async def _canonical_alias(self, txn: Transaction, admitted: Admitted) -> str:
+        """Resolve the name that a login tries, so that all names of an account share one count of failures. Returns ""
+        if the tried name counts."""
+        route = admitted.route
+        if route.spec.canonical_alias is None or route.mount is None:
+            return ""
+        async with self._login_throttle.acquire(route.mount.accessor, ""):
+            return await route.spec.canonical_alias(admitted.context, view_of(txn, route))
+
+    def _turn(self, call: Call, admitted: Admitted, meets: str, canonical: str) -> AbstractAsyncContextManager[None]:
         """Wait for the writes to the same object, or for the logins under the same name. What needs no token takes its
         place among the attempts without a token, and none of a write. meets: the object; empty for none."""
         route = admitted.route
@@ -174,7 +183,7 @@ class Writes:
             if call.open and not call.unauthenticated:
                 return self._nameless.acquire(route.view_prefix, meets)
             return self._locks.hold(meets or f"{route.object_key}/{id(call)}")
-        accessor, alias = route.mount.accessor, route.spec.alias(admitted.context)
+        accessor, alias = route.mount.accessor, canonical or route.spec.alias(admitted.context)
         call.alias = (accessor, alias) if alias and route.spec.lockout else None
         return self._login_throttle.acquire(accessor, alias)
 

@@ -46,7 +46,14 @@ async def holder_of(
     identity = txn.view(identity_prefix(at.scope))
     kept = login.metadata if login.alias_metadata is None else login.alias_metadata
     entity_id = await entity_of_login(
-        identity, at.mount.accessor, login.alias, kept, now, random_bytes, groups=login.groups
+        identity,
+        at.mount.accessor,
+        login.alias,
+        kept,
+        now,
+        random_bytes,
+        groups=login.groups,
+        other_names=login.other_aliases,
     )
     return entity_id, await given_by(txn, at.scope, entity_id)
 

@@ -74,6 +74,8 @@ class OperationSpec:
     alias: for a login: the name that is tried, by which failed attempts are counted; Unauthenticated counts as one.
         Empty for none. Logins under one name wait for each other, and a mount's are bounded, so that an unauthenticated
         client keeps no write waiting.
+    canonical_alias: for a login whose account has several names: resolves the tried name before the credentials are
+        checked. Attempts are counted by the result instead, unless it is empty. It must not write.
     lockout: whether a name is locked after too many failed attempts.
     asks_outside: whether its expensive work is waiting for another server: then it keeps no password and no signature
         waiting, however slow that server is.
@@ -93,6 +95,7 @@ class OperationSpec:
     asks_outside: bool = False
     frees: bool = False
     action: Action | None = None
+    canonical_alias: Callable[[HandlerContext, StorageView], Awaitable[str]] | None = None
 
 
 @dataclass(frozen=True)

@@ -65,3 +65,8 @@ async def test_another_secret_is_no_wrong_password_and_is_not_shown(port: int) -
     await node.ask("update", "auth/radius/config", {"host": "127.0.0.1", "port": port})  # the secret stays
     with pytest.raises(InvalidArgument, match="secret is missing"):
         await node.ask("update", "auth/radius/config", {"host": "127.0.0.2"})
+
+
+async def test_the_name_that_the_server_returns_is_the_alias(port: int) -> None:
+    node = await node_with(port)
+    assert (await login(node, "ada@example.com"))["entity_id"] == (await login(node, "ada"))["entity_id"]

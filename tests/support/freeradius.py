@@ -72,7 +72,8 @@ def freeradius(folder: Path) -> Iterator[int]:
     program = require("freeradius")
     (port,) = free_ports(1)
     (folder / "radiusd.conf").write_text(_CONFIGURATION.format(secret=SECRET, port=port))
-    (folder / "users").write_text(f'ada Cleartext-Password := "{PASSWORD}"\n')
+    password = f'Cleartext-Password := "{PASSWORD}"'
+    (folder / "users").write_text(f'ada {password}\nada@example.com {password}\n\tUser-Name := "Ada"\n')
     command = [program, "-f", "-l", "stdout", "-d", folder]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -15,6 +15,8 @@ import msgspec
 
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory, is_id, new_id
+from holdfast.core.identity.login import entities_of_aliases
+from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.codes import Codes, from_payload
 from holdfast.core.identity.mfa.methods import enrolled
@@ -78,7 +80,7 @@ class LoginAt(NamedTuple):
 
 class _Pending(msgspec.Struct, frozen=True, kw_only=True):
     """A login that waits. mount: the id of its auth method; path: the request's; namespace, uuid: where both are.
-    entity_id: who logs in."""
+    entity_id: who logs in. others: the ids of that person's other entities (`Login.other_aliases`)."""
 
     login: Login
     mount: str
@@ -87,6 +89,7 @@ class _Pending(msgspec.Struct, frozen=True, kw_only=True):
     uuid: str
     entity_id: str
     created: datetime
+    others: tuple[str, ...] = ()
     format: int = FORMAT
 
     def ended(self, now: datetime) -> bool:
@@ -110,14 +113,26 @@ async def second_factor(
     if any(one.entities for one in standing.enforcements()):
         entity = await Directory(txn.view(identity_prefix(at.scope))).entity(entity_id)
         who |= set() if entity is None else set(entity.merged)
-    asked = [one for one in standing.enforcements() if one.concerns(at.mount.accessor, at.mount.type, who, groups)]
+    view = txn.view(identity_prefix(at.scope))
+    subjects = {entity_id: (who, groups)} | await _other_subjects(Directory(view), login, at, entity_id)
+    asked = [
+        (one, concerned)
+        for one in standing.enforcements()
+        if (concerned := [id_ for id_, of in subjects.items() if one.concerns(at.mount.accessor, at.mount.type, *of)])
+    ]
     if not asked:
         _done(txn, at)
         return None
-    ways = {one.name: _methods(one, standing) for one in asked}
+    ways: dict[str, Sequence[Method]] = {}
+    for one, _ in asked:
+        # An enforcement in a child namespace may have the name of one above it, and both apply.
+        name = f"{one.name} ({one.id})" if one.name in ways else one.name
+        ways[name] = _methods(one, standing)
     if not at.codes:
-        return await _kept(txn, login, at, ways, standing, entity_id, now=now, random_bytes=random_bytes)
-    view, proven = txn.view(identity_prefix(at.scope)), set[str]()
+        return await _kept(txn, login, at, ways, standing, list(subjects), now=now, random_bytes=random_bytes)
+    # Where several entities have a factor, that of the entity which an enforcement singles out counts.
+    owners = [*(id_ for ids in sorted((ids for _, ids in asked), key=len) for id_ in ids), *subjects]
+    proven = set[str]()
     for name, methods in ways.items():
         if any(method.id in proven for method in methods):
             continue
@@ -128,11 +143,31 @@ async def second_factor(
                 f" {' or '.join(method.shown for method in methods) or 'a method that is gone: ask an operator'}"
             )
         method, code = shown[0]
-        if not await factors.prove(view, entity_id, method, code, now):
+        if not await factors.prove(view, await _owner(view, owners, method.id) or entity_id, method, code, now):
             return Response(refusal=WRONG)
         proven.add(method.id)
     _done(txn, at)
     return None
+
+
+async def _other_subjects(
+    directory: Directory, login: Login, at: LoginAt, entity_id: str
+) -> dict[str, tuple[set[str], set[str]]]:
+    """Map each other entity of the person to what enforcements may name: its entity ids and its group ids."""
+    subjects = {}
+    for entity in await entities_of_aliases(directory, at.mount.accessor, login.other_aliases):
+        if entity.id != entity_id:
+            direct, inherited = await groups_of(directory, entity.groups)
+            subjects[entity.id] = {entity.id, *entity.merged}, {group.id for group in (*direct, *inherited)}
+    return subjects
+
+
+async def _owner(view: StorageView, entity_ids: Sequence[str], method_id: str) -> str:
+    """Return the first of the entities that has a factor of a method, or "" if none has."""
+    for entity_id in entity_ids:
+        if await factors.load(view, entity_id, method_id) is not None:
+            return entity_id
+    return ""
 
 
 def _done(txn: Transaction, at: LoginAt) -> None:
@@ -154,12 +189,12 @@ async def _kept(
     at: LoginAt,
     ways: Mapping[str, Sequence[Method]],
     standing: Standing,
-    entity_id: str,
+    entity_ids: Sequence[str],
     *,
     now: datetime,
     random_bytes: Callable[[int], bytes],
 ) -> Response:
-    """Keep a login, and say what it waits for, as Vault's `auth`."""
+    """Keep a login, and say what it waits for, as Vault's `auth`. entity_ids: the login's entity, then the others."""
     id_ = new_id(random_bytes)
     pending = _Pending(
         login=login,
@@ -168,15 +203,16 @@ async def _kept(
         namespace=at.scope.path,
         uuid=at.scope.uuid,
         created=now,
-        entity_id=entity_id,
+        entity_id=entity_ids[0],
+        others=tuple(entity_ids[1:]),
     )
     view = txn.view(identity_prefix(at.scope))
     txn.view(PENDING_PREFIX).put(id_, msgspec.msgpack.encode(pending))
     constraints: dict[str, Any] = {}
     for name, methods in ways.items():
-        held = {one.id for one in methods if await factors.load(view, entity_id, one.id) is not None}
+        held = {one.id for one in methods if await _owner(view, entity_ids, one.id)}
         first = sorted(methods, key=lambda one: one.id not in held)  # clients that ask for one code take the first
-        constraints[name] = {"any": [await _shown(view, entity_id, one, standing) for one in first]}
+        constraints[name] = {"any": [await _shown(view, entity_ids, one, standing) for one in first]}
     auth: dict[str, Any] = {
         "client_token": "",
         "accessor": "",
@@ -195,18 +231,18 @@ async def _kept(
     return Response(auth=auth, warnings=(_WARNING,))
 
 
-async def _shown(view: StorageView, entity_id: str, method: Method, standing: Standing) -> dict[str, Any]:
+async def _shown(view: StorageView, entity_ids: Sequence[str], method: Method, standing: Standing) -> dict[str, Any]:
     """A method that would do. view: the identity store."""
     shown = {"type": "totp", "id": method.id, "uses_passcode": True, "name": method.name}
-    enrols = method.enrols and not await _has_one(view, entity_id, method, standing)
+    enrols = method.enrols and not await _has_one(view, entity_ids, method, standing)
     return shown | ({"self_enrollment_enabled": True} if enrols else {})
 
 
-async def _has_one(view: StorageView, entity_id: str, method: Method, standing: Standing) -> bool:
+async def _has_one(view: StorageView, entity_ids: Sequence[str], method: Method, standing: Standing) -> bool:
     """Whether somebody has a factor of a method, or of one that an enforcement takes in its place: who has stolen their
     password is not to make another."""
     same = {method.id}.union(*(one.methods for one in standing.enforcements() if method.id in one.methods))
-    return any([await factors.load(view, entity_id, id_) is not None for id_ in same])
+    return any([await _owner(view, entity_ids, id_) for id_ in same])
 
 
 def enrolment_path() -> PathSpec:
@@ -227,7 +263,7 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
     entity = await Directory(view).moved(pending.entity_id)
     if method is None or not method.enrols or entity is None:
         raise PermissionDenied("permission denied: nobody makes a factor of this method themselves: ask an operator")
-    if await _has_one(view, entity.id, method, standing):
+    if await _has_one(view, (entity.id, *pending.others), method, standing):
         raise PermissionDenied("permission denied: there is a factor already: its code is asked for")
     return Response(data=enrolled(view, method, entity, ctx.random_bytes))
 

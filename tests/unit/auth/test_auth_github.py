@@ -1,6 +1,7 @@
 """Logins of members of an organisation, beside a server that answers in the form of GitHub's API."""
 
 import json
+import zlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,7 +11,7 @@ from support.answering import Asked, answering
 from support.core_node import CoreNode
 
 from holdfast.auth.github import GithubMethod, member
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
 
 ACME, OTHER = {"login": "Acme", "id": 7}, {"login": "other", "id": 8}
 
@@ -36,7 +37,11 @@ class GitHub:
         if person is None:
             return 401, b"{}"
         login, organizations, teams = person
-        said = {"/user": {"login": login, "id": 1}, "/user/orgs": organizations, "/user/teams": teams}[path]
+        said = {
+            "/user": {"login": login, "id": zlib.crc32(asked.headers["Authorization"].encode())},
+            "/user/orgs": organizations,
+            "/user/teams": teams,
+        }[path]
         if isinstance(said, list):
             page = int(query.rpartition("page=")[2])
             said = said[(page - 1) * 100 : page * 100]
@@ -105,3 +110,22 @@ async def test_an_organisation_is_known_by_its_id_however_many_somebody_is_in(gi
 def test_a_server_that_is_not_githubs_lets_nobody_in(body: bytes) -> None:
     with answering(lambda _: (200, body)) as url, pytest.raises(Unavailable, match="see base_url"):
         member(url, 1, "x")
+
+
+async def test_a_renamed_account_keeps_its_entity(github: GitHub) -> None:
+    node = await node_with(github)
+    entity_id = (await login(node, "ghp_ada"))["entity_id"]
+    await node.ask("update", f"identity/entity/id/{entity_id}", {"disabled": True})
+    github.people["ghp_ada"] = ("Lovelace", [ACME], [])
+    with pytest.raises(PermissionDenied, match="disabled"):
+        await login(node, "ghp_ada")
+    await node.ask("update", f"identity/entity/id/{entity_id}", {"disabled": False})
+    assert (await login(node, "ghp_ada"))["entity_id"] == entity_id
+
+
+async def test_a_renamed_account_does_not_take_the_entity_of_its_names_next_owner(github: GitHub) -> None:
+    node = await node_with(github)
+    await login(node, "ghp_ada")
+    github.people |= {"ghp_ada": ("Lovelace", [ACME], []), "ghp_next": ("Ada", [ACME], [])}
+    entity_id = (await login(node, "ghp_next"))["entity_id"]
+    assert (await login(node, "ghp_ada"))["entity_id"] != entity_id

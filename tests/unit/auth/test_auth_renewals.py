@@ -112,6 +112,7 @@ async def test_a_directory_is_asked_again_who_is_in_which_group(monkeypatch: pyt
         monkeypatch.setattr(ldap, "look_up", lambda *_: answer())
 
     monkeypatch.setattr(ldap, "recognise", lambda *_: Person("cn=ada", ("ops",)))
+    monkeypatch.setattr(ldap, "canonical_name", lambda *_: "")
     node = await node_with(LdapMethod())
     config = {"url": "ldaps://127.0.0.1:1", "userdn": "dc=x", "binddn": "cn=s", "bindpass": "x"}
     await node.ask("update", "auth/ldap/config", config)
@@ -124,7 +125,12 @@ async def test_a_directory_is_asked_again_who_is_in_which_group(monkeypatch: pyt
     for who in (lambda: Person("cn=ada", ("Ops",)), silent):
         says(who)
         await renewed(node, answer)
-    for other in (lambda: Person("cn=ada", ()), lambda: None):
+    for other in (
+        lambda: Person("cn=ada", ()),
+        lambda: None,
+        lambda: Person("cn=ada", ("ops",), disabled=True),
+        lambda: Person("cn=ada", ("ops",), expires=node.time),
+    ):
         says(other)
         with pytest.raises(FailedPrecondition, match="log in again"):
             await renewed(node, answer)
@@ -191,7 +197,9 @@ async def test_a_token_is_bound_to_the_networks_that_its_login_has_by_now() -> N
 
 
 async def test_who_logs_in_by_radius_has_to_log_in_again_for_other_policies(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(radius, "accepted", lambda _server, name, password: (name, password) == ("ada", "right"))
+    monkeypatch.setattr(
+        radius, "accepted", lambda _, name, password: name if (name, password) == ("ada", "right") else ""
+    )
     node = await node_with(RadiusMethod())
     await node.ask("update", "auth/radius/config", {"host": "127.0.0.1", "secret": "s"})
     await node.ask("update", "auth/radius/users/ada", {"policies": "ops"})

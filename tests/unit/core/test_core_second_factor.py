@@ -401,3 +401,23 @@ async def test_an_accessor_that_nobody_here_has_is_warned_of() -> None:
     asked = {"mfa_method_ids": person.method, "auth_method_accessors": "auth_userpass_00000000"}
     made = await person.node.core.handle(person.node.request("update", "identity/mfa/login-enforcement/x", asked))
     assert "auth_userpass_00000000" in made.warnings[0]
+
+
+async def test_an_enforcement_does_not_replace_one_of_the_same_name_in_a_parent_namespace() -> None:
+    person, team = await alice(enforced=False), {"namespace": "team"}
+    node, path, about = person.node, "identity/mfa/login-enforcement/people", {"auth_method_types": "userpass"}
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"}, **team)
+    await node.ask("update", "auth/userpass/users/alice", {"password": PASSWORD}, **team)
+    await person.login(**team)
+    [person.entity] = (await node.ask("list", "identity/entity/id", **team))["keys"]
+    method = (await node.ask("update", "identity/mfa/method/totp", {"issuer": "Team"}, **team))["method_id"]
+    lower = Person(node, method, "", person.entity)
+    await node.ask("update", path, {"mfa_method_ids": person.method, **about})
+    await node.ask("update", path, {"mfa_method_ids": lower.method, **about}, **team)
+    await person.enrol(**team)
+    await lower.enrol(**team)
+    assert len(waits_for(await person.login(**team))["mfa_constraints"]) == 2
+    with pytest.raises(PermissionDenied, match="wants a code"):
+        await lower.login(lower.code(), **team)
+    token_of(await person.login(mfa=(f"{person.method}:{person.code()}", f"{method}:{lower.code()}"), **team))
