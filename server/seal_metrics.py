@@ -21,6 +21,9 @@ class KeyCollector(Collector):
         self._keeper = keeper
 
     def collect(self) -> Iterator[Metric]:
+        if (undecryptable := self._keeper.retirement.undecryptable) is not None:
+            text = "Records that no key of this cluster decrypts, as of the latest check."
+            yield GaugeMetricFamily("holdfast_undecryptable_records", text, value=undecryptable)
         seen = self._keeper.seen
         if seen is None:
             return

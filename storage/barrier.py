@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Never
 
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
@@ -19,7 +20,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage import envelope, names, paths
 from holdfast.storage.batch import Precondition
-from holdfast.storage.keyring import Keyring
+from holdfast.storage.keyring import Keyring, UnknownTerm
 from holdfast.storage.keys import KEY_BYTES_MAX
 
 CACHED_PATHS_MAX = 8192
@@ -93,10 +94,10 @@ class Barrier:
     async def refresh(self) -> bool:
         """Take up the newest keyring that is stored here. Returns whether there was a newer one. To be called when a
         value's term is not known: its keyring may have been applied in the very step in which the value was."""
-        before = self._fence
+        before = self._keyring
         if self._refresh is not None:
             await self._refresh()
-        return self._fence != before
+        return self._keyring is not before
 
     def physical(self, path: str) -> bytes:
         """The physical key of a logical path such as "shared/a/b". The class alone gives the root of its tree.
@@ -145,15 +146,35 @@ class Barrier:
         return envelope.encrypt(keyring.cipher(term), term, self._random_bytes(envelope.NONCE_BYTES), key, plaintext)
 
     def decrypt(self, key: bytes, sealed: bytes) -> bytes:
-        """The value in the envelope stored at the physical key `key`. Raises Corruption when it does not open, and
-        UnknownTerm (see `refresh`)."""
+        """The value in the envelope stored at the physical key `key`, by a current or a retained key. Raises Corruption
+        when it is no envelope, and UnknownTerm (see `refresh`) when no key decrypts it."""
+        keyring = self._keyring
+        keyring.name_cipher()  # a closed barrier is sealed, whatever it is given
+        term = envelope.term_of(sealed)
+        try:
+            return envelope.decrypt(keyring.cipher(term), key, sealed)
+        except Corruption as error:
+            message = error.message
+        for cipher in keyring.retained_ciphers(term):
+            with suppress(Corruption):
+                return envelope.decrypt(cipher, key, sealed)
+        raise UnknownTerm(message)
+
+    def decrypt_current(self, key: bytes, sealed: bytes) -> bytes:
+        """As `decrypt`, without retained keys: for input from clients, for which a dropped key must stay dropped.
+        Raises Corruption when it does not open, and UnknownTerm when the keyring lacks its term."""
         self._keyring.name_cipher()  # a closed barrier is sealed, whatever it is given
         return envelope.decrypt(self._keyring.cipher(envelope.term_of(sealed)), key, sealed)
 
     def decrypt_all(self, keys: Sequence[bytes], sealed: Sequence[bytes | None]) -> list[bytes | None]:
         """As `decrypt`, for several values at once; None stands for one that is not there."""
         self._keyring.name_cipher()
-        return envelope.decrypt_all(self._keyring.cipher, keys, sealed)
+        try:
+            return envelope.decrypt_all(self._keyring.cipher, keys, sealed)
+        except Corruption:  # some may need retained keys
+            return [
+                None if value is None else self.decrypt(key, value) for key, value in zip(keys, sealed, strict=True)
+            ]
 
     def request_key(self, material: bytes) -> bytes:
         """16 bytes, a keyed hash that stands for a request id in the state machine."""

@@ -15,6 +15,11 @@ front, under their own root key, so that each opens with its own shares:
               wrapped, as in the first cluster
     associated data = "holdfast/keyring/link", format, nonce
 
+A cluster may hold records whose keys its primary has dropped, or never had. Those keys come from retained keyrings
+(`cluster/seal/retained_keyrings.py`); they only decrypt, and are never wrapped with the others. Two clusters may give
+one term number to different keys, so a term only narrows the search: the key of a record is the one that authenticates
+it.
+
 Wiping memory is best effort. `close` drops the cipher objects and the key bytes, after which nothing here refers to
 them; CPython frees them at once, but neither it nor the cryptography library overwrites every copy, and a core dump or
 a swapped page may hold some. Nodes should run with swap off or encrypted and core dumps off.
@@ -24,7 +29,7 @@ from __future__ import annotations
 
 import hmac
 import secrets
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Never
 
 import msgspec
@@ -94,8 +99,8 @@ class _Keys(Redacted, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 class UnknownTerm(Corruption):
-    """A value names a key term that this keyring does not have. A keyring that was replaced meanwhile may have it: take
-    up the newest one and read the value again; only when that fails too is the value damaged."""
+    """This keyring has no key of a value's term that decrypts the value. A newer keyring may have one: load it and read
+    the value again. The value is damaged only if that fails too."""
 
 
 class Keyring:
@@ -104,7 +109,7 @@ class Keyring:
     Whoever made it closes it; a Barrier closes the keyring it was given.
     """
 
-    __slots__ = ("_ciphers", "_keys", "_link", "_names", "_shared_key")
+    __slots__ = ("_ciphers", "_keys", "_link", "_names", "_retained", "_shared_key")
 
     def __init__(self, keys: _Keys, link: bytes = b"", shared_key: bytes = b"") -> None:
         """Use `generate`, `rotated` or `unwrap`."""
@@ -112,6 +117,7 @@ class Keyring:
         self._link, self._shared_key = link, shared_key
         self._keys: _Keys | None = keys
         self._ciphers: dict[int, AESGCM] = {}
+        self._retained: dict[int, dict[bytes, AESGCM]] = {}
         self._names: AESSIV | None = AESSIV(keys.name_key)
 
     @classmethod
@@ -181,9 +187,33 @@ class Keyring:
         return self._link + header + wrapped
 
     @classmethod
-    def unwrap(cls, blob: bytes, root_key: bytes) -> Keyring:
+    def unwrap(cls, blob: bytes, root_key: bytes, retained: Iterable[bytes] = ()) -> Keyring:
         """The keyring in `blob`. Raises Corruption when it does not open: AES-GCM cannot distinguish a changed blob
-        from a wrong root key, and the message says both."""
+        from a wrong root key, and the message says both.
+
+        retained: wrapped keyrings whose keys also decrypt. One that does not open, or belongs to other data, adds no
+        key; a record that needed it is reported when it is read."""
+        keyring = cls._unwrap(blob, root_key)
+        for wrapped in retained:
+            try:
+                earlier = cls._unwrap(wrapped, root_key)
+            except Corruption:
+                continue
+            if keyring.succeeds(earlier):
+                keyring._retain(earlier)  # noqa: SLF001 - an instance of this class
+            earlier.close()
+        return keyring
+
+    def _retain(self, earlier: Keyring) -> None:
+        for term, key in earlier._open().terms.items():
+            if not self._has(term, key):
+                self._retained.setdefault(term, {})[key] = AESGCM(key)
+
+    def _has(self, term: int, key: bytes) -> bool:
+        return hmac.compare_digest(self._open().terms.get(term, b""), key) or key in self._retained.get(term, ())
+
+    @classmethod
+    def _unwrap(cls, blob: bytes, root_key: bytes) -> Keyring:
         found, blob = split_link(blob)
         shared_key = _linked_key(found, root_key) if found else b""
         header = blob[:_HEADER_BYTES]
@@ -229,10 +259,14 @@ class Keyring:
 
     def covers(self, earlier: Keyring) -> bool:
         """Whether this keyring opens everything that `earlier` opens."""
-        ours, theirs = self._open().terms, earlier._open().terms
-        return self.succeeds(earlier) and all(
-            hmac.compare_digest(ours.get(term, b""), key) for term, key in theirs.items()
-        )
+        needed = [*earlier._open().terms.items()]
+        needed += [(term, key) for term, keys in earlier._retained.items() for key in keys]
+        return self.succeeds(earlier) and all(self._has(term, key) for term, key in needed)
+
+    def retained_ciphers(self, term: int) -> Iterable[AESGCM]:
+        """The ciphers of a term's retained keys. Do not keep them: `close` must be able to release them."""
+        self._open()
+        return self._retained.get(term, {}).values()
 
     def cipher(self, term: int) -> AESGCM:
         """The value cipher of a term. Do not keep it: `close` must be able to release it.
@@ -265,6 +299,7 @@ class Keyring:
         self._names = None
         self._shared_key = b""
         self._ciphers.clear()
+        self._retained.clear()
 
     def _open(self) -> _Keys:
         if self._keys is None:

@@ -63,10 +63,7 @@ class Copying:
         raises; then the next copy finds less that differs."""
         after = self._first
         while True:
-            compared = await self._ask(
-                wire.COMPARE, wire.Compare(self._name, self._epoch, after, self._from), wire.Compared
-            )
-            self._read_at(compared.at)
+            compared = await self._compare(after, retained_after=b"" if self._start is None else None)
             if self._start is compared.at:
                 self._extent = compared.extent
                 await self._take_keyring(compared)
@@ -106,8 +103,22 @@ class Copying:
     async def _ask(self, name: str, question: wire.Compare | wire.Read, form: type[wire.M]) -> wire.M:
         return await self._primary.ask(name, replace(question, shared_epoch=self._shared_epoch), form)
 
+    async def _compare(self, after: bytes, *, retained_after: bytes | None) -> wire.Compared:
+        question = wire.Compare(self._name, self._epoch, after, self._from, retained_after=retained_after)
+        compared = await self._ask(wire.COMPARE, question, wire.Compared)
+        self._read_at(compared.at)
+        return compared
+
     async def _take_keyring(self, compared: wire.Compared) -> None:
+        """Take the primary's keyring, and the keyrings that it retains: some of its records may need those."""
         revision, keyring = compared.keyring
+        while compared.retained:
+            # Each is replaced by the next within one batch, and is therefore retained here.
+            keyrings = (*compared.retained, keyring)
+            await self._write([Change(revision, (Put(KEYRING_KEY, wrapped),)) for wrapped in keyrings])
+            if compared.retained_next is None:
+                break
+            compared = await self._compare(self._first, retained_after=compared.retained_next)
         here = self._raft.state.get(KEYRING_KEY)
         if here is None or (split_link(here.value)[1], here.revision) != (keyring, revision):
             await self._write([Change(revision, (Put(KEYRING_KEY, keyring),))])

@@ -35,6 +35,7 @@ from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.cluster.seal.retained_keyrings import MARKER, retention_puts
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import Batch, Change, Precondition, Put, Replicated
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of, with_level
@@ -387,6 +388,8 @@ class Receiver:
 
     async def _propose(self, batch: Batch) -> int:
         """Have a batch applied if the standing and the bookmark are those that this node has seen."""
+        if batch.replicated is not None:
+            batch = await self._retain_keyrings(batch, batch.replicated.changes)
         standing = self._standings.following
         if standing is None or standing.primary is None or standing.promoting:
             raise Overtaken  # a rollback may be in progress
@@ -396,6 +399,17 @@ class Receiver:
         if not isinstance(outcome, Applied):
             raise Overtaken
         return outcome.revision
+
+    async def _retain_keyrings(self, batch: Batch, changes: Iterable[Change]) -> Batch:
+        """Retain the keyrings that a batch replaces, and return the batch with that as a precondition. They are
+        committed separately because the batch may already be as large as allowed."""
+        revision = 0
+        for puts in retention_puts(self._raft.state, changes):
+            revision = await self._propose(Batch(puts=puts))
+        if not revision:
+            return batch
+        retained = Precondition(MARKER.key, revision)
+        return replace(batch, puts=(*batch.puts, MARKER), preconditions=(*batch.preconditions, retained))
 
     async def _forget_replaced(self) -> None:
         """The state is of one moment: nobody goes back to what a copy has replaced."""

@@ -22,6 +22,7 @@ from holdfast.cluster.replication.records import Secondary, Site, Standing
 from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal import retained_keyrings
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
@@ -179,12 +180,16 @@ class Source:
         keyring = self._raft.state.get(KEYRING_KEY)
         if keyring is None:
             raise FailedPrecondition("this cluster has no keys yet")
+        cursor = asked.retained_after
+        retained, cursor = ((), None) if cursor is None else retained_keyrings.read_page(self._raft.state, cursor)
         return self._sent(
             wire.Compared(
                 at=self._here,
                 ranges=tuple(found),
                 end=end,
                 keyring=(keyring.revision, split_link(keyring.value)[1]),
+                retained=retained,
+                retained_next=cursor,
                 leads=self._leads,
                 extent=extent.name,
             )

@@ -15,6 +15,7 @@ from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Epo
 from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.cluster.seal.retained_keyrings import retention_puts
 from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.storage.batch import Batch, Precondition, Put
 
@@ -74,6 +75,11 @@ class StandingChanges:
         return standing
 
     async def _commit(self, batch: Batch) -> None:
+        if batch.replicated is not None:  # rolling back a copy also rolls back the keyring
+            retention = {
+                put.key: put for puts in retention_puts(self._raft.state, batch.replicated.changes) for put in puts
+            }
+            batch = replace(batch, puts=(*batch.puts, *retention.values()))
         seen = Precondition(STANDING_KEY, self._standings.revision)
         outcome = await self._raft.propose(replace(batch, preconditions=(seen,)), timeout_s=COMMIT_S)
         if not isinstance(outcome, Applied):

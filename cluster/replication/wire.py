@@ -74,18 +74,22 @@ class Pulled(msgspec.Struct, frozen=True):
 
 class Compare(SecondaryRequest, frozen=True):
     """The digests of the ranges after a key, of a state that has at least applied `index`.
-    shared_epoch: the id of the epoch that the secondary expects the shared data to be from; empty from 0.2.0."""
+    shared_epoch: the id of the epoch that the secondary expects the shared data to be from; empty from 0.2.0.
+
+    retained_after: also send a page of retained keyrings, after this cursor; empty for the first page."""
 
     secondary: str
     epoch: str
     after: bytes
     index: Count
+    retained_after: bytes | None = None
     shared_epoch: str = ""
 
 
 class Compared(msgspec.Struct, frozen=True):
     """at: the place of the state that was read. end: whether there is nothing after the last range. keyring: as all
-    clusters have it, and its revision."""
+    clusters have it, and its revision. retained: retained keyrings, in the same form. retained_next: the cursor of
+    their next page, if there is one."""
 
     at: Place
     ranges: tuple[Range, ...]
@@ -93,6 +97,8 @@ class Compared(msgspec.Struct, frozen=True):
     keyring: tuple[int, bytes]
     leads: bool = False
     extent: bytes = b""
+    retained: tuple[bytes, ...] = ()
+    retained_next: bytes | None = None
 
 
 class Read(SecondaryRequest, frozen=True):

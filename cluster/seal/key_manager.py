@@ -1,4 +1,4 @@
-"""What the leader does about keys without being asked: count, rotate in time, re-encrypt. The driver."""
+"""What the leader does about keys without being asked: count, rotate in time, re-encrypt, retire. The driver."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ from collections.abc import Callable
 import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.cluster.replication.records import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import key_policy, reencryption, rotation
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.reencryption import Pass, Reencryption
+from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.usage import BLOCK, EncryptionCount, promoted, standing_of, went_back
+from holdfast.proto.errors import Corruption
 from holdfast.storage.keyring import TERMS_MAX
 from holdfast.storage.transaction import Transaction
 
@@ -53,6 +54,7 @@ class KeyManager:
         self._block = block
         self._count = EncryptionCount(consensus, seal, block=block)
         self._reencryption = Reencryption(consensus, seal, runtime=runtime)
+        self.retirement = Retirement(consensus, seal)
         self.seen: Seen | None = None
         """For metrics; None while this node has nothing to keep."""
 
@@ -60,11 +62,13 @@ class KeyManager:
         """Do what is due: a step of a LeaderLoop."""
         if self._seal.sealed or not self._consensus.reign():
             self.seen = None
+            self.retirement.reset()
             return IDLE_S
         standing = await standing_of(self._consensus)
-        if standing is not None and standing.role is Role.SECONDARY:
-            self.seen = None  # its primary keeps the keys of all
-            return IDLE_S
+        if standing is not None and standing.following is not None:
+            self.seen = None  # the primary rotates the keys of all clusters
+            policy = await self._secondary_policy()
+            return _pause_s(await self.retirement.step(policy), policy)
         policy = await key_policy.load(Transaction(self._consensus, self._seal.barrier))
         if await went_back(self._consensus, self._seal.barrier):
             why, reserved = "restore", 0
@@ -76,11 +80,21 @@ class KeyManager:
         # A full keyring takes no new term until re-encryption has let old ones go, so that comes first then.
         if why and rotation.key_term(self._seal).terms < TERMS_MAX:
             return await self._rotate(why)
-        rewritten = await self._reencryption.step(policy)
+        # First, because it discards the progress of a re-encryption from before the cluster was a secondary.
+        rewritten = await self.retirement.step(policy)
+        if rewritten is None:
+            rewritten = await self._reencryption.step(policy)
         await self._look(reserved)
         if why and rewritten is None:
             return await self._rotate(why)
-        return IDLE_S if rewritten is None else max(BUSY_S, rewritten / policy.rate)
+        return _pause_s(rewritten, policy)
+
+    async def _secondary_policy(self) -> KeyPolicy:
+        """The policy, or the default if an earlier release has lost its key; the sweep then reports the record."""
+        try:
+            return await key_policy.load(Transaction(self._consensus, self._seal.barrier))
+        except Corruption:
+            return KeyPolicy()
 
     async def _rotate(self, why: str) -> float:
         await rotation.rotate(
@@ -101,3 +115,7 @@ class KeyManager:
             return "count"
         age_ms = self._runtime.now_ms() - shown.installed_ms
         return "age" if policy.interval_s and shown.installed_ms and age_ms > policy.interval_s * 1000 else ""
+
+
+def _pause_s(rewritten: int | None, policy: KeyPolicy) -> float:
+    return IDLE_S if rewritten is None else max(BUSY_S, rewritten / policy.rate)

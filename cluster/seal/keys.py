@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from typing import Never, TypeVar
 
 from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.cluster.seal.retained_keyrings import RetainedKeyrings
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Precondition, Record
 from holdfast.storage.keyring import Keyring
@@ -23,9 +24,10 @@ T = TypeVar("T")
 class OpenKeys:
     """The keys of an unsealed node. `close` takes them from everyone who still has the barrier."""
 
-    __slots__ = ("_root_key", "barrier")
+    __slots__ = ("_root_key", "_source", "barrier")
 
-    def __init__(self, root_key: bytes, barrier: Barrier) -> None:
+    def __init__(self, root_key: bytes, barrier: Barrier, source: tuple[Record, RetainedKeyrings]) -> None:
+        self._source = source
         self.barrier = barrier
         self._root_key = root_key
 
@@ -34,17 +36,19 @@ class OpenKeys:
         cls,
         root_key: bytes,
         record: Record,
+        retained: RetainedKeyrings,
         random_bytes: Callable[[int], bytes],
         refresh: Callable[[], Awaitable[None]] | None = None,
     ) -> OpenKeys:
         """The keys in the keyring's record. Raises Corruption when the root key does not open it."""
-        keyring = Keyring.unwrap(record.value, root_key)
-        return cls(root_key, Barrier(keyring, random_bytes, fence=_fence(record), refresh=refresh))
+        keyring = Keyring.unwrap(record.value, root_key, retained.wrapped.values())
+        return cls(root_key, Barrier(keyring, random_bytes, fence=_fence(record), refresh=refresh), (record, retained))
 
-    def adopt(self, record: Record) -> None:
+    def adopt(self, record: Record, retained: RetainedKeyrings) -> None:
         """Go over to a newer keyring. Raises Corruption."""
-        if _fence(record) != self.barrier.fence:
-            self.barrier.adopt(Keyring.unwrap(record.value, self._root_key), _fence(record))
+        if (record, retained) != self._source:
+            self.barrier.adopt(Keyring.unwrap(record.value, self._root_key, retained.wrapped.values()), _fence(record))
+            self._source = record, retained
 
     def lend(self, use: Callable[[bytes], T]) -> T:
         """What `use` makes of the root key; it must not keep the key."""

@@ -22,10 +22,12 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.cluster.seal.usage import standing_of
 from holdfast.storage import envelope
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Record
 from holdfast.storage.decoding import decode_after_format, encode_after_format
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, KeyClass
 from holdfast.storage.transaction import Transaction
 
@@ -164,7 +166,7 @@ class Reencryption:
             return
         barrier = self._seal.barrier
         unused = [term for term in barrier.keyring.terms[: -policy.keep_terms] if term < at.target]
-        if not unused:
+        if not unused or await self._secondaries_may_lose_keys():
             return
         key = barrier.physical(PATH)
         record = await self._consensus.get(key)
@@ -175,6 +177,13 @@ class Reencryption:
         await rotation.drop_terms(
             self._consensus, self._seal, unused, random_bytes=self._runtime.random_bytes, guard=guard
         )
+
+    async def _secondaries_may_lose_keys(self) -> bool:
+        """Whether a secondary may run release 0.2.0, which does not retain the keys that its own records need."""
+        standing, seal = await standing_of(self._consensus), await self._consensus.get(SEAL_KEY)
+        if standing is None or not standing.secondaries or seal is None:
+            return False
+        return level_of(seal.value) < FeatureLevel.V0_3
 
 
 def _is_under_a_term_before(target: int, key: bytes, record: Record) -> bool:

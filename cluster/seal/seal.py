@@ -14,9 +14,10 @@ from typing import TypeVar
 
 from holdfast.cluster.raft.consensus import Consensus, Role
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal import initialize, reliable_commit, shares
+from holdfast.cluster.seal import initialize, reliable_commit, retained_keyrings, shares
 from holdfast.cluster.seal.keys import OpenKeys
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, SealConfig, decode_config
+from holdfast.cluster.seal.retained_keyrings import MARKER_KEY, RetainedKeyrings
 from holdfast.cluster.seal.shares import Shares
 from holdfast.cluster.seal.state import SealEvent, SealState, SealStatus, advance
 from holdfast.cluster.seal.unseal import UnsealProgress
@@ -72,6 +73,7 @@ class SealManager:
         self._config: SealConfig | None = None
         self._progress: UnsealProgress | None = None
         self._keys: OpenKeys | None = None
+        self._retained = RetainedKeyrings()  # as of the latest `_read_records`
         self._last_seal_reason = ""
         self._last_seal_time_s: float | None = None
         self._for_cluster = False  # whether every share given in the ceremony under way was given for the cluster
@@ -262,6 +264,12 @@ class SealManager:
         assert self._keys is not None
         return self._keys.lend(use)
 
+    def open_keyring(self, wrapped: bytes) -> Keyring:
+        """A keyring that this cluster stored earlier, with the retained keys. The caller closes it.
+
+        Raises as `barrier`, and Corruption."""
+        return self.with_root_key(lambda root_key: Keyring.unwrap(wrapped, root_key, self._retained.wrapped.values()))
+
     def reset_unseal(self) -> SealStatus:
         """Forget the shares given so far."""
         if self._progress is not None:
@@ -290,7 +298,7 @@ class SealManager:
             return
         record = _present(keyring_record)
         if split_link(record.value)[0] == self._keys.barrier.keyring.link:
-            self._keys.adopt(record)
+            self._keys.adopt(record, self._retained)
         else:
             root_key = self._keys.lend(bytes)
             self.seal("the cluster took over the data and the keys of another cluster")
@@ -318,9 +326,11 @@ class SealManager:
             raise self._already_initialized()
 
     async def _read_records(self) -> tuple[Record | None, Record | None]:
-        """Both records as they stood together: read until nothing changed between two readings."""
+        """Both records as they stood together: read until nothing changed between two readings. Loads the retained
+        keyrings that go with them."""
         before = await self._consensus.get(SEAL_KEY), await self._consensus.get(KEYRING_KEY)
         while True:
+            self._retained = await retained_keyrings.load(self._consensus, self._retained)
             now = await self._consensus.get(SEAL_KEY), await self._consensus.get(KEYRING_KEY)
             if now == before:
                 return now
@@ -348,7 +358,9 @@ class SealManager:
     def _open(self, root_key: bytes, keyring_record: Record | None) -> None:
         """Hold the keys. Whoever comes by the root key, by shares or otherwise, ends here."""
         assert self._keys is None, "opened twice"
-        self._keys = OpenKeys.unwrap(root_key, _present(keyring_record), self._runtime.random_bytes, self.refresh)
+        self._keys = OpenKeys.unwrap(
+            root_key, _present(keyring_record), self._retained, self._runtime.random_bytes, self.refresh
+        )
         self.was_unsealed = True
         self.reset_unseal()
         self._move(SealEvent.OPENED)
@@ -362,7 +374,7 @@ class SealManager:
             listener(status)
 
     def _applied(self, _index: int, keys: Sequence[bytes]) -> None:
-        if SEAL_KEY in keys or KEYRING_KEY in keys:
+        if SEAL_KEY in keys or KEYRING_KEY in keys or MARKER_KEY in keys:
             self._records_changed.set()
 
     async def _follow(self) -> None:

@@ -15,6 +15,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.quorum import is_majority
 from holdfast.cluster.raft.restore import Restoration
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
+from holdfast.cluster.seal.retained_keyrings import MARKER_KEY, is_retained_keyring
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
@@ -47,6 +48,7 @@ class Head(msgspec.Struct, frozen=True):
     metadata: SnapshotMetadata
     seal: bytes
     keyring: bytes
+    retained: tuple[bytes, ...] = ()
 
 
 class Restorer:
@@ -74,11 +76,13 @@ class Restorer:
             replace_keys = await self._must_replace_keys(head, force=force)
             await self._distribution.prepare(sha256, [holder])
             prepared, unprepared = await self._prepare_members(sha256)
+            marker = await self._consensus.get(MARKER_KEY)
             replace_keys = await self._must_replace_keys(head, force=force)  # they may have been rotated meanwhile
             keyring = await self._consensus.get(KEYRING_KEY)
             assert keyring is not None, "its keys were compared"
+            retained = Precondition(MARKER_KEY, 0 if marker is None else marker.revision)
             # What was found of the keys must be true when the entry is applied, not only now.
-            restoration = Restoration(sha256, replace_keys, (Precondition(KEYRING_KEY, keyring.revision),))
+            restoration = Restoration(sha256, replace_keys, (Precondition(KEYRING_KEY, keyring.revision), retained))
             _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=replace_keys)
             index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
             return Restored(index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared))
@@ -103,9 +107,10 @@ class Restorer:
         ours = decode_config(seal_record.value)
         if ours.cluster_id != head.metadata.cluster_id:
             return f"the snapshot is of another cluster ({head.metadata.cluster_name}, {head.metadata.cluster_id})"
-        current = self._seal.with_root_key(lambda root_key: Keyring.unwrap(keyring_record.value, root_key))
+        await self._seal.refresh()
+        current = self._seal.open_keyring(keyring_record.value)
         try:
-            earlier = self._seal.with_root_key(lambda root_key: Keyring.unwrap(head.keyring, root_key))
+            earlier = self._seal.with_root_key(lambda root_key: Keyring.unwrap(head.keyring, root_key, head.retained))
         except Corruption:
             return "the snapshot's keyring does not open with this cluster's root key: it was replaced since"
         if not current.covers(earlier):
@@ -151,7 +156,8 @@ def read_head(path: Path) -> Head:
         raise SnapshotDamaged(f"the snapshot's seal cannot be used: {error.message}") from None
     if config.cluster_id != reader.metadata.cluster_id:
         raise SnapshotDamaged("the snapshot says that it is of another cluster than its seal: use another one")
-    return Head(reader.metadata, found[SEAL_KEY], found[KEYRING_KEY])
+    retained = tuple(value for key, value in found.items() if is_retained_keyring(key))
+    return Head(reader.metadata, found[SEAL_KEY], found[KEYRING_KEY], retained)
 
 
 def _voters(status: ConsensusStatus) -> Sequence[str]:

@@ -106,11 +106,11 @@ class BatchTokens:
             return None
         try:
             try:
-                plain = self._barrier().decrypt(_purpose(scope), envelope)
+                plain = self._barrier().decrypt_current(_purpose(scope), envelope)
             except UnknownTerm:  # made after a rotation that this node has not met yet, or under a dropped term
                 if not await self._barrier().refresh():
                     return None
-                plain = self._barrier().decrypt(_purpose(scope), envelope)
+                plain = self._barrier().decrypt_current(_purpose(scope), envelope)
         except Corruption:  # what an unauthenticated client sends is no record of ours
             return None
         try:

@@ -45,7 +45,6 @@ from holdfast.server.sys import sys_mount
 from holdfast.server.sys.join import Attempts
 from holdfast.server.sys.token_ceremony import TokenCeremony
 from holdfast.server.sys.unsent import UnsentPaths
-from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
 TTL_S_DEFAULT, TTL_S_MAX = 1800, 86_400
@@ -121,7 +120,7 @@ class ReplicationPaths:
         self._filters = PathFilters(replication, consensus, lambda: seal.barrier)
         changes = UnsentChanges(
             parts=lambda: unsent.kept(raft.state),
-            open_keyring=lambda stored: seal.with_root_key(lambda root_key: Keyring.unwrap(stored, root_key)),
+            open_keyring=seal.open_keyring,
             begin=lambda: Transaction(consensus, seal.barrier),
             commit=replication.reapplier.commit,
             now=runtime.now,

@@ -8,6 +8,7 @@ from mutants import (
     factors,
     health,
     hosts,
+    keys,
     leases,
     logins,
     membership,
@@ -33,4 +34,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *permissions.MUTANTS,
     *factors.MUTANTS,
     *copies.MUTANTS,
+    *keys.MUTANTS,
 )

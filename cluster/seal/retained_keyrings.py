@@ -1,0 +1,89 @@
+"""Keyrings that another cluster's keyring has replaced, stored until no record needs their keys.
+
+A secondary uses its primary's keyring, but the primary cannot know which keys the secondary's own records need. So a
+replaced keyring is never discarded: it is stored as it was, still wrapped. That takes no key, so sealed nodes do it
+too. `retirement.py` deletes the retained keyrings once it has proved them unnecessary.
+
+    keyring/old          the marker; rewritten whenever a keyring is retained or replaced
+    keyring/old/<hash>   one retained keyring, exactly as it was stored under `keyring`
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.raft.state_machine import StateMachine
+from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.storage.batch import Change, Put, Record
+from holdfast.storage.keyring import split_link
+from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, cluster_key, frame, successor
+
+MARKER_KEY = cluster_key("keyring/old")
+"""Exists while keyrings are retained. Its revision changes with every addition."""
+
+MARKER = Put(MARKER_KEY, b"\x01")
+
+PAGE_BYTES = 256 * 1024
+"""How many bytes of keyrings one batch or one message holds, not counting the last keyring."""
+
+_SCANNED_AT_ONCE = 64
+_REVISION_BYTES = 8
+
+
+class RetainedKeyrings(msgspec.Struct, frozen=True):
+    """The retained keyrings of a state: the marker, and the wrapped keyrings by their storage keys."""
+
+    marker: Record | None = None
+    wrapped: dict[bytes, bytes] = {}
+
+
+def is_retained_keyring(key: bytes) -> bool:
+    """Whether a physical key is that of a retained keyring."""
+    return key.startswith(MARKER_KEY) and key != MARKER_KEY
+
+
+def retention_puts(state: StateMachine, changes: Iterable[Change]) -> Iterator[tuple[Put, ...]]:
+    """The writes that retain every keyring which `changes` replace, in batches. Each batch includes the marker."""
+    incoming = [put.value for change in changes for put in change.puts if put.key == KEYRING_KEY]
+    if not incoming or (current := state.get(KEYRING_KEY)) is None:
+        return
+    puts: list[Put] = []
+    size = 0
+    for wrapped in dict.fromkeys((current.value, *incoming[:-1])):
+        name = hashlib.blake2b(wrapped, digest_size=CLEAR_SEGMENT_BYTES_MAX).digest()
+        puts.append(Put(MARKER_KEY + frame(name), wrapped))
+        size += len(wrapped)
+        if size >= PAGE_BYTES:
+            yield (MARKER, *puts)
+            puts, size = [], 0
+    if puts:
+        yield (MARKER, *puts)
+
+
+def read_page(state: StateMachine, after: bytes) -> tuple[tuple[bytes, ...], bytes | None]:
+    """A page of retained keyrings for a secondary, without this cluster's link, and the cursor of the next page, if
+    there is one. after: a cursor; empty for the first page."""
+    page: list[bytes] = []
+    size = 0
+    for key, stored in state.stored_after(max(after, MARKER_KEY), successor(MARKER_KEY)):
+        page.append(split_link(stored[_REVISION_BYTES:])[1])
+        size += len(stored)
+        if size >= PAGE_BYTES:
+            return tuple(page), key
+    return tuple(page), None
+
+
+async def load(consensus: Consensus, cached: RetainedKeyrings) -> RetainedKeyrings:
+    """The retained keyrings of the local state. Returns `cached` itself if nothing has changed since it was loaded."""
+    while (marker := await consensus.get(MARKER_KEY)) != cached.marker:
+        wrapped: dict[bytes, bytes] = {}
+        cursor = MARKER_KEY
+        while cursor.startswith(MARKER_KEY) and (page := await consensus.scan(cursor, _SCANNED_AT_ONCE)):
+            wrapped.update((key, record.value) for key, record in page if is_retained_keyring(key))
+            cursor = page[-1][0]
+        cached = RetainedKeyrings(marker, wrapped)
+    return cached

@@ -1,0 +1,60 @@
+"""Mistakes with keys in clusters that replicate: records that nobody can decrypt any more."""
+
+from mutants.mutant import Mutant
+
+
+def keys(name: str) -> str:
+    """A scenario of clusters with real keys."""
+    return f"tests/unit/replication/test_replication_keys.py::test_{name}"
+
+
+MUTANTS = (
+    Mutant(
+        "replaced_keyring_is_discarded",
+        "a secondary loses the key of its own records when its primary drops a term",
+        "cluster/replication/receiver.py",
+        "            batch = await self._retain_keyrings(batch, batch.replicated.changes)\n",
+        "            pass\n",
+        (keys("secondaries_that_were_sealed_or_offline_while_terms_were_dropped_decrypt_their_records"),),
+    ),
+    Mutant(
+        "term_number_identifies_a_key",
+        "a key of a promoted cluster hides the one with the same term number",
+        "storage/keyring.py",
+        "            if not self._has(term, key):\n",
+        "            if term not in self.terms:\n",
+        (keys("a_record_decrypts_after_another_key_took_its_term_number"),),
+    ),
+    Mutant(
+        "rollback_discards_the_newer_keyring",
+        "what a secondary wrote during a copy is unreadable after its promotion",
+        "cluster/replication/standing_changes.py",
+        "(*batch.puts, *retention.values())",
+        "batch.puts",
+        (keys("rolling_back_a_copy_loses_neither_the_keys_before_it_nor_those_it_brought"),),
+    ),
+    Mutant(
+        "copy_without_retained_keyrings",
+        "the DR secondary of a performance secondary receives tokens without their keys",
+        "cluster/replication/copying.py",
+        "        while compared.retained:\n",
+        "        while False:\n",
+        (keys("a_copy_brings_the_retained_keys_that_the_records_of_a_performance_secondary_need"),),
+    ),
+    Mutant(
+        "keyrings_retired_while_needed",
+        "a secondary deletes keys that its primary's records need",
+        "cluster/seal/retirement.py",
+        "sweep.final and not sweep.dependent and ",
+        "sweep.final and ",
+        (keys("a_copy_brings_the_retained_keys_that_the_records_of_a_performance_secondary_need"),),
+    ),
+    Mutant(
+        "re_encryption_survives_a_failback",
+        "a primary drops terms on the strength of a re-encryption of other data",
+        "cluster/seal/retirement.py",
+        "        if record is None or (not secondary and record.revision > marker):\n",
+        "        if True:\n",
+        (keys("a_re_encryption_from_before_a_failover_does_not_drop_terms_after_the_failback"),),
+    ),
+)

@@ -1,0 +1,186 @@
+"""Replicating clusters with real keys: every node has a seal and a key manager. One event loop, virtual time."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import msgspec
+import structlog
+from support.seal_rig import bootstrap
+from support.two_clusters import ReplicatingCluster, World, until
+
+from holdfast.cluster.leader_loop import LeaderLoop
+from holdfast.cluster.raft.consensus import Applied
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.replication.takeover import taken_over
+from holdfast.cluster.seal import key_policy, rotation
+from holdfast.cluster.seal.key_manager import KeyManager
+from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.cluster.seal.retained_keyrings import MARKER_KEY
+from holdfast.cluster.seal.seal import SealManager
+from holdfast.storage.keyring import split_link
+from holdfast.storage.keys import CLEAR_NAMES_END
+from holdfast.storage.transaction import Transaction
+
+JOIN_PATH = "cluster/join/nodes/a"
+"""A record that every cluster has for itself."""
+
+
+class KeyedCluster(ReplicatingCluster):
+    """A cluster of the one node "a"."""
+
+    raft: RaftNode
+    seal: SealManager
+    keys: KeyManager
+    shares: tuple[str, ...]
+
+    async def start(self, node_id: str, **options: object) -> RaftNode:
+        self.raft = await super().start(node_id, **options)
+        runtime = self.runtime(node_id)
+        self.seal = SealManager(self.raft, runtime=runtime, cluster_name=self.name)
+        await self.seal.load()
+        self.keys = KeyManager(self.raft, self.seal, runtime=runtime)
+        self._loop = LeaderLoop("keys", self.keys.step, runtime=runtime, on_failure=self.failed.append)
+        self._loop.start()
+        return self.raft
+
+    async def _stop_keys(self) -> None:
+        await self._loop.stop()
+        await self.seal.close()
+
+    async def kill(self, node_id: str) -> None:
+        await self._stop_keys()
+        await super().kill(node_id)
+
+    async def stop(self) -> None:
+        await self._stop_keys()
+        await super().stop()
+
+    async def found(self) -> None:
+        """Start, initialize and unseal."""
+        await self.start_all()
+        await self.leader()
+        made, _ = await self.seal.initialize(shares=1, threshold=1, bootstrap=bootstrap)
+        self.shares = made.texts
+        await self.unseal()
+        await self.put(JOIN_PATH, self.name.encode())
+
+    async def unseal(self) -> None:
+        for share in self.shares:
+            await self.seal.unseal(share)
+
+    async def restart(self) -> None:
+        """Lose all memory, start again and unseal."""
+        await self.kill("a")
+        await self.start("a")
+        await self.leader()
+        await self.unseal()
+
+    async def follow(self, primary: KeyedCluster, mode: Mode = Mode.DR) -> None:
+        """Become a secondary, with the primary's keys, and wait for the first copy."""
+        giving, taking = await primary.leading(), await self.leading()
+        await giving.transitions.enable_primary(mode)
+        secret = await giving.transitions.invite(self.name, ttl_s=60, mode=mode)
+        admitted = await giving.transitions.admit(secret, b"", taking.site(), mode)
+        keys = await taken_over(
+            self.raft,
+            self.seal,
+            keyring=primary.shared_keyring,
+            shared_key=primary.seal.with_root_key(primary.seal.barrier.keyring.shared_key),
+            mode=mode,
+            random_bytes=self.runtime("a").random_bytes,
+        )
+        standing = giving.standings.current
+        assert standing is not None
+        await taking.transitions.follow(giving.site(), standing.epochs, admitted.id, keys, mode, standing.upstream)
+        await self.seal.refresh()
+        await self.catch_up(primary)
+
+    async def catch_up(self, primary: KeyedCluster) -> None:
+        """Wait until this cluster has a complete state with everything that the primary has now."""
+        revision, standing = primary.raft.state.last_revision, primary.parts["a"].standings.current
+        assert standing is not None
+
+        def caught_up() -> bool:
+            bookmark = self.parts["a"].receiver.current
+            if bookmark is None or not (bookmark.whole and bookmark.digest):
+                return False
+            return bookmark.epoch == standing.epoch.id and bookmark.revision >= revision
+
+        await until(caught_up, f"{self.name} catches up with {primary.name}")
+
+    async def promote(self, mode: Mode = Mode.DR, *, force: bool = False) -> None:
+        await (await self.leading()).transitions.promote(mode, force=force)
+
+    def disconnect(self, *others: KeyedCluster) -> None:
+        self.world.cut |= {frozenset((self.name, other.name)) for other in others}
+
+    def reconnect(self, *others: KeyedCluster) -> None:
+        self.world.cut -= {frozenset((self.name, other.name)) for other in others}
+
+    @property
+    def shared_keyring(self) -> bytes:
+        """The wrapped keyring, as all clusters have it."""
+        record = self.raft.state.get(KEYRING_KEY)
+        assert record is not None
+        return split_link(record.value)[1]
+
+    @property
+    def terms(self) -> tuple[int, ...]:
+        return self.seal.barrier.keyring.terms
+
+    @property
+    def retains_keyrings(self) -> bool:
+        return bool(self.raft.state.keys(MARKER_KEY))
+
+    async def put(self, path: str, value: bytes) -> None:
+        """Write a record in this cluster's own log."""
+        await self.seal.refresh()
+        transaction = Transaction(self.raft, self.seal.barrier)
+        transaction.put(path, value)
+        await self._commit(transaction)
+
+    async def get(self, path: str) -> bytes | None:
+        return await Transaction(self.raft, self.seal.barrier).get(path)
+
+    async def set_policy(self, **settings: object) -> None:
+        transaction = Transaction(self.raft, self.seal.barrier)
+        key_policy.store(transaction, msgspec.structs.replace(await key_policy.load(transaction), **settings))
+        await self._commit(transaction)
+
+    async def _commit(self, transaction: Transaction) -> None:
+        assert isinstance(await self.raft.propose(transaction.batch(), timeout_s=10), Applied)
+
+    async def rotate(self) -> None:
+        await rotation.rotate(self.raft, self.seal, random_bytes=self.runtime("a").random_bytes, now_ms=0)
+
+    async def drop_old_terms(self) -> None:
+        """Rotate, and wait until the key manager has dropped every earlier term."""
+        await self.set_policy(keep_terms=1)
+        await self.rotate()
+        await until(lambda: len(self.terms) == 1, f"{self.name} drops its old terms")
+
+    async def decrypt_everything(self) -> None:
+        """Raises Corruption unless every record decrypts."""
+        await self.seal.refresh()
+        for key, stored in self.raft.state.stored_after(CLEAR_NAMES_END):
+            self.seal.barrier.decrypt(key, stored[8:])
+
+
+@asynccontextmanager
+async def keyed_clusters(*names: str) -> AsyncIterator[list[KeyedCluster]]:
+    """Unsealed clusters, none of which replicates yet. No node may meet a fatal error, and no leader's job may fail."""
+    world = World()
+    made = [KeyedCluster(name, world, "a") for name in names]
+    try:
+        with structlog.testing.capture_logs() as logged:
+            for cluster in made:
+                await cluster.found()
+            yield made
+        assert not any(cluster.fatal or cluster.failed for cluster in made), [(c.fatal, c.failed) for c in made]
+        assert not [entry for entry in logged if entry["event"] == "replication_state_differs"]
+    finally:
+        for cluster in made:
+            await cluster.stop()
