@@ -323,6 +323,7 @@ class Parts:
                 seal=self._seal,
                 make_token=lambda txn: self._core.create_root_token(txn),
                 recover=self._sealing.recover_root_key,
+                root_rotation=self._sealing.root_rotation,
                 event=self._auditing.event,
                 runtime=runtime,
             ).mounts(),

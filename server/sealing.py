@@ -17,6 +17,7 @@ from holdfast.cluster.seal.providers.manager import ProviderManager
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.wraps import ProviderWraps
 from holdfast.cluster.seal.quorum_guard import QuorumGuard, RemovalGuard
+from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.server.config import SealSettings
@@ -92,6 +93,13 @@ class Sealing:
             interval_s=settings.check_interval_s,
             runtime=runtime,
             on_unsealed=lambda name, kind: event("unsealed_by_provider", provider=name, provider_type=kind),
+        )
+        self.root_rotation = RootRotation(
+            consensus,
+            seal,
+            renew_wraps=self.wraps.renewed,
+            unseal_members=lambda: self._giver.unseal_members(rotated=True),
+            runtime=runtime,
         )
         keys = KeyManager(
             consensus, seal, runtime=runtime, on_rotation=lambda term, why: event("keyring_rotated", term=term, why=why)

@@ -5,15 +5,7 @@ The active term encrypts new values; the others still decrypt old ones. The name
 a record is, so a new one would move every record. The request key hides request ids. `installed_ms` says when a
 term came (Unix time in milliseconds, by the clock of the node that made it), for display and for rotation by age.
 
-    wrapped = format (1 byte, 1) nonce (12 bytes) AES-256-GCM(root key, msgpack of the keys) with its tag
-    associated data = "holdfast/keyring", format, nonce
-
-Clusters that replicate to one another have one keyring, under the root key of the first. The others have that key in
-front, under their own root key, so that each opens with its own shares:
-
-    linked  = format (1 byte, 2) nonce (12 bytes) AES-256-GCM(root key, the first cluster's root key) with its tag
-              wrapped, as in the first cluster
-    associated data = "holdfast/keyring/link", format, nonce
+`key_wrapping.py` has the stored form.
 
 A cluster may hold records whose keys its primary has dropped, or never had. Those keys come from retained keyrings
 (`cluster/seal/retained_keyrings.py`); they only decrypt, and are never wrapped with the others. Two clusters may give
@@ -29,20 +21,20 @@ from __future__ import annotations
 
 import hmac
 import secrets
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Never
 
 import msgspec
-from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, AESSIV
 
 from holdfast.proto.errors import Corruption, FailedPrecondition, Sealed
+from holdfast.storage import key_wrapping
 from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.key_wrapping import KEY_BYTES, Wrapping, link, split_link
 from holdfast.storage.names import NAME_KEY_BYTES
 from holdfast.storage.redacted import Redacted
 
-KEY_BYTES = 32
-"""The length of a root key, of each term's key and of the request key."""
+__all__ = ["KEY_BYTES", "REQUEST_KEY_BYTES", "TERMS_MAX", "Keyring", "UnknownTerm", "link", "split_link"]
 
 REQUEST_KEY_BYTES = 16
 """The length of a request's key in the state machine."""
@@ -50,40 +42,22 @@ REQUEST_KEY_BYTES = 16
 TERMS_MAX = 1000
 """How many key terms a keyring may hold."""
 
-_FORMAT = 1
-_LINKED_FORMAT = 2
-_NONCE_BYTES = 12
-_HEADER_BYTES = 1 + _NONCE_BYTES
-_LINK_BYTES = _HEADER_BYTES + KEY_BYTES + 16
-_PURPOSE = b"holdfast/keyring"
-_LINK_PURPOSE = b"holdfast/keyring/link"
-
-
-def link(root_key: bytes, shared_key: bytes, random_bytes: Callable[[int], bytes]) -> bytes:
-    """What stands in front of a keyring that is wrapped under another cluster's root key."""
-    header = bytes((_LINKED_FORMAT,)) + random_bytes(_NONCE_BYTES)
-    return header + _root_cipher(root_key).encrypt(header[1:], shared_key, _LINK_PURPOSE + header)
-
-
-def split_link(blob: bytes) -> tuple[bytes, bytes]:
-    """The link of a stored keyring, empty where it has none, and the keyring as all clusters have it."""
-    return (blob[:_LINK_BYTES], blob[_LINK_BYTES:]) if blob[:1] == bytes((_LINKED_FORMAT,)) else (b"", blob)
-
-
-def _linked_key(found: bytes, root_key: bytes) -> bytes:
-    header = found[:_HEADER_BYTES]
-    try:
-        return _root_cipher(root_key).decrypt(header[1:], found[_HEADER_BYTES:], _LINK_PURPOSE + header)
-    except InvalidTag:
-        raise _does_not_open() from None
+_UNDER_ROOT_KEY = Wrapping()
 
 
 class _Keys(Redacted, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """oldest_token_term: batch tokens of earlier terms are invalid. Set only at feature level 2, and omitted if 0."""
+
     active: int
     terms: Mapping[int, bytes]
     name_key: bytes
     request_key: bytes
     installed_ms: Mapping[int, int] = {}
+    oldest_token_term: int = 0
+
+    def encode(self) -> bytes:
+        fields = msgspec.structs.astuple(self)
+        return msgspec.msgpack.encode(fields if self.oldest_token_term else fields[:-1])
 
     def well_formed(self) -> bool:
         return (
@@ -109,12 +83,13 @@ class Keyring:
     Whoever made it closes it; a Barrier closes the keyring it was given.
     """
 
-    __slots__ = ("_ciphers", "_keys", "_link", "_names", "_retained", "_shared_key")
+    __slots__ = ("_ciphers", "_keys", "_names", "_retained", "_retained_wrapping_keys", "_wrapping")
 
-    def __init__(self, keys: _Keys, link: bytes = b"", shared_key: bytes = b"") -> None:
+    def __init__(self, keys: _Keys, wrapping: Wrapping = _UNDER_ROOT_KEY) -> None:
         """Use `generate`, `rotated` or `unwrap`."""
         assert keys.well_formed()
-        self._link, self._shared_key = link, shared_key
+        self._wrapping = wrapping
+        self._retained_wrapping_keys: set[bytes] = set()
         self._keys: _Keys | None = keys
         self._ciphers: dict[int, AESGCM] = {}
         self._retained: dict[int, dict[bytes, AESGCM]] = {}
@@ -133,8 +108,11 @@ class Keyring:
             )
         )
 
-    def rotated(self, random_bytes: Callable[[int], bytes], *, now_ms: int = 0) -> Keyring:
-        """A keyring with one more term, which is active. This one stays as it is.
+    def rotated(
+        self, random_bytes: Callable[[int], bytes], *, now_ms: int = 0, revoke_batch_tokens: bool = False
+    ) -> Keyring:
+        """A keyring with one more term, which is active. This one stays as it is. revoke_batch_tokens: invalidate the
+        batch tokens of all earlier terms; only at feature level 2.
 
         Raises FailedPrecondition at TERMS_MAX terms."""
         keys = self._open()
@@ -148,9 +126,9 @@ class Keyring:
                 name_key=keys.name_key,
                 request_key=keys.request_key,
                 installed_ms={**keys.installed_ms, **_stamp(active, now_ms)},
+                oldest_token_term=active if revoke_batch_tokens else keys.oldest_token_term,
             ),
-            self._link,
-            self._shared_key,
+            self._wrapping,
         )
 
     def without(self, terms: Collection[int]) -> Keyring:
@@ -164,39 +142,60 @@ class Keyring:
                 terms={term: key for term, key in keys.terms.items() if term not in terms},
                 installed_ms={term: at for term, at in keys.installed_ms.items() if term not in terms},
             ),
-            self._link,
-            self._shared_key,
+            self._wrapping,
         )
 
     @property
     def link(self) -> bytes:
-        """What stands in front of it where it is stored; empty in the cluster that it was made in."""
-        return self._link
+        """The link that precedes the keyring where it is stored; empty if it is wrapped under the root key itself."""
+        return self._wrapping.link
+
+    @property
+    def linked_keys(self) -> tuple[bytes, ...]:
+        """The keys in the link: wrapping keys, and this cluster's former root keys."""
+        self._open()
+        return self._wrapping.secrets
 
     def shared_key(self, root_key: bytes) -> bytes:
-        """The root key that it is wrapped under in every cluster that has it; `root_key` is this one's."""
+        """The key that it is wrapped under in every cluster that has it; `root_key` is this one's."""
         self._open()
-        return self._shared_key or root_key
+        return self._wrapping.key or root_key
+
+    def export_keys(self, root_key: bytes, random_bytes: Callable[[int], bytes]) -> bytes:
+        """What a new secondary needs besides `shared_key`, as a link under that key: the origin, and the wrapping keys
+        of the retained keyrings. Empty if the root key was never rotated."""
+        shared_key = self.shared_key(root_key)
+        if not self._wrapping.origin:
+            return b""
+        keys = (self._wrapping.origin, *(key or root_key for key in self._retained_wrapping_keys))
+        return key_wrapping.link_secrets(shared_key, keys, b"", random_bytes)
 
     def wrap(self, root_key: bytes, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> bytes:
-        """The keyring encrypted under a root key of 32 bytes."""
-        header = bytes((_FORMAT,)) + random_bytes(_NONCE_BYTES)
-        assert len(header) == _HEADER_BYTES, "the source of randomness gave too few bytes"
-        plaintext = msgspec.msgpack.encode(self._open())
-        wrapped = _root_cipher(self._shared_key or root_key).encrypt(header[1:], plaintext, _PURPOSE + header)
-        return self._link + header + wrapped
+        """The keyring as it is stored by the cluster with this root key of 32 bytes."""
+        return self._wrapping.wrap(self._open().encode(), root_key, random_bytes)
+
+    def rewrap(
+        self, root_key: bytes, new_root_key: bytes, recipients: Iterable[bytes], random_bytes: Callable[[int], bytes]
+    ) -> bytes:
+        """As `wrap`, for a root key rotation: see `Wrapping.rotated`."""
+        plaintext = self._open().encode()
+        wrapping = self._wrapping.rotated(root_key, new_root_key, recipients, random_bytes)
+        return wrapping.wrap(plaintext, new_root_key, random_bytes)
 
     @classmethod
-    def unwrap(cls, blob: bytes, root_key: bytes, retained: Iterable[bytes] = ()) -> Keyring:
+    def unwrap(
+        cls, blob: bytes, root_key: bytes, retained: Iterable[bytes] = (), known: Sequence[bytes] = ()
+    ) -> Keyring:
         """The keyring in `blob`. Raises Corruption when it does not open: AES-GCM cannot distinguish a changed blob
         from a wrong root key, and the message says both.
 
         retained: wrapped keyrings whose keys also decrypt. One that does not open, or belongs to other data, adds no
-        key; a record that needed it is reported when it is read."""
-        keyring = cls._unwrap(blob, root_key)
+        key; a record that needed it is reported when it is read.
+        known: the `linked_keys` of the current keyring, if `blob` may be from before a root key rotation."""
+        keyring = cls._unwrap(blob, root_key, known)
         for wrapped in retained:
             try:
-                earlier = cls._unwrap(wrapped, root_key)
+                earlier = cls._unwrap(wrapped, root_key, (*keyring.linked_keys, *known))
             except Corruption:
                 continue
             if keyring.succeeds(earlier):
@@ -205,6 +204,7 @@ class Keyring:
         return keyring
 
     def _retain(self, earlier: Keyring) -> None:
+        self._retained_wrapping_keys.add(earlier._wrapping.key)
         for term, key in earlier._open().terms.items():
             if not self._has(term, key):
                 self._retained.setdefault(term, {})[key] = AESGCM(key)
@@ -213,33 +213,25 @@ class Keyring:
         return hmac.compare_digest(self._open().terms.get(term, b""), key) or key in self._retained.get(term, ())
 
     @classmethod
-    def _unwrap(cls, blob: bytes, root_key: bytes) -> Keyring:
-        found, blob = split_link(blob)
-        shared_key = _linked_key(found, root_key) if found else b""
-        header = blob[:_HEADER_BYTES]
-        if len(blob) < _HEADER_BYTES + 16:
-            raise Corruption(
-                f"the stored keyring is cut short at {len(blob)} bytes: restore it from a peer or a snapshot"
-            )
-        if header[0] != _FORMAT:
-            raise Corruption(f"the stored keyring has the unknown format {header[0]}: run a version that knows it")
-        try:
-            cipher = _root_cipher(shared_key or root_key)
-            plaintext = cipher.decrypt(header[1:], blob[_HEADER_BYTES:], _PURPOSE + header)
-        except InvalidTag:
-            raise _does_not_open() from None
+    def _unwrap(cls, blob: bytes, root_key: bytes, known: Sequence[bytes]) -> Keyring:
+        plaintext, wrapping = key_wrapping.unwrap(blob, root_key, known)
         try:
             keys = msgspec.msgpack.decode(plaintext, type=_Keys)
         except MALFORMED:
             keys = None
         if keys is None or not keys.well_formed():
             raise Corruption("the stored keyring opens and is not a keyring: run the version that wrote it")
-        return cls(keys, found, shared_key)
+        return cls(keys, wrapping)
 
     @property
     def active_term(self) -> int:
         """The term that encrypts new values."""
         return self._open().active
+
+    @property
+    def oldest_token_term(self) -> int:
+        """The oldest term whose batch tokens are valid: a revoked secondary knows the earlier keys."""
+        return self._open().oldest_token_term
 
     @property
     def terms(self) -> tuple[int, ...]:
@@ -297,7 +289,8 @@ class Keyring:
         """Drop the keys and the ciphers. May be called again."""
         self._keys = None
         self._names = None
-        self._shared_key = b""
+        self._wrapping = Wrapping(link=self._wrapping.link)
+        self._retained_wrapping_keys.clear()
         self._ciphers.clear()
         self._retained.clear()
 
@@ -319,18 +312,5 @@ def _stamp(term: int, now_ms: int) -> dict[int, int]:
     return {term: now_ms} if now_ms else {}
 
 
-def _does_not_open() -> Corruption:
-    return Corruption(
-        "the stored keyring does not open: either the root key is another one (check that the shares belong to"
-        " this cluster) or the stored bytes were changed (restore them from a peer or a snapshot)"
-    )
-
-
 def _sealed() -> Sealed:
     return Sealed("this node holds no keys: unseal it, or ask another node")
-
-
-def _root_cipher(root_key: bytes) -> AESGCM:
-    if len(root_key) != KEY_BYTES:
-        raise ValueError(f"a root key has {KEY_BYTES} bytes, not {len(root_key)}")
-    return AESGCM(root_key)

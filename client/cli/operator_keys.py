@@ -44,11 +44,14 @@ _nonce = click.option("--nonce", default="", metavar="NONCE", help="Of the cerem
 @click.option("--pgp-keys", multiple=True, metavar="FILES", help="Public keys, one for each new key; may be repeated.")
 @click.option("--age-recipients", multiple=True, metavar="LIST", help="age recipients, likewise.")
 @click.option("--recover-from", default="", metavar="PROVIDER", help="The current keys are lost: -init, then no keys.")
+@click.option(
+    "--rotate-root-key", is_flag=True, help="With -init: also replace the root key. Invalidates batch tokens."
+)
 @_nonce
 @yes_option
 @pass_app
 def rekey(app: App, /, share: str | None, **flags: Any) -> None:
-    """Replace the unseal keys, and how many there are. The root key and the data stay as they are.
+    """Replace the unseal keys, and how many there are. The data stays as it is, and by default so does the root key.
 
     Begin with -init; then each keeper of a current key gives it. The last one is shown the new keys, once. They are not
     in force until enough of them were given with -verify: until then the old ones are, and -cancel ends it all.
@@ -62,7 +65,10 @@ def rekey(app: App, /, share: str | None, **flags: Any) -> None:
       holdfast operator rekey -cancel
       holdfast operator rekey -init -key-shares=2 -key-threshold=2 -pgp-keys=ann.asc,bob.asc
       holdfast operator rekey -init -recover-from=kms
+      holdfast operator rekey -init -rotate-root-key
     """
+    if flags["rotate_root_key"] and (not flags["init"] or flags["verify"] is False):
+        raise LocalError("-rotate-root-key needs -init, and cannot be used with -no-verify.", field="-rotate-root-key")
     if flags["init"]:
         _rekey_init(app, share, flags)
     elif flags["status"]:
@@ -83,14 +89,20 @@ def _rekey_init(app: App, share: str | None, flags: dict[str, Any]) -> None:
         raise LocalError("-init takes no key: begin first, then give keys.", field="-init")
     if flags["recover_from"]:
         _confirm_recovery(app, flags["recover_from"], yes=flags["yes"])
+    shares, threshold = flags["key_shares"] or 0, flags["key_threshold"] or 0
+    recipients: dict[str, Any] = {
+        "pgp_keys": _files(",".join(flags["pgp_keys"])),
+        "age_recipients": [key.strip() for key in ",".join(flags["age_recipients"]).split(",") if key.strip()],
+    }
     with app.client() as client:
-        began = client.keys.rekey_init(
-            shares=flags["key_shares"] or 0,
-            threshold=flags["key_threshold"] or 0,
-            verify=flags["verify"] is not False,
-            pgp_keys=_files(",".join(flags["pgp_keys"])),
-            age_recipients=[key.strip() for key in ",".join(flags["age_recipients"]).split(",") if key.strip()],
-        )
+        if flags["rotate_root_key"]:
+            counts = {"secret_shares": shares, "secret_threshold": threshold}
+            client.logical.write("sys/rekey/init", {"rotate_root_key": True, **counts, **recipients})
+            began = client.keys.rekey_status()
+        else:
+            began = client.keys.rekey_init(
+                shares=shares, threshold=threshold, verify=flags["verify"] is not False, **recipients
+            )
     if flags["recover_from"]:
         _recover(app, flags["recover_from"], began.nonce, yes=True)
         return

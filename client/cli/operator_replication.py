@@ -89,7 +89,10 @@ def make_secondary_token(app: App, name: str, performance: bool, ttl: str | None
 @click.argument("name")
 @pass_app
 def revoke_secondary(app: App, name: str) -> None:
-    """Send a secondary nothing more, or end its token. What it has it keeps.
+    """Revoke a secondary, or its unused token. The secondary keeps the data that it has.
+
+    Revoking a secondary also rotates the data key and invalidates all batch tokens, because it could create them. If
+    you no longer trust it, run `holdfast operator rekey -init -rotate-root-key` afterwards.
 
     \b
     Example:

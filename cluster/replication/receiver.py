@@ -34,12 +34,12 @@ from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePr
 from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY
 from holdfast.cluster.seal.retained_keyrings import MARKER, retention_puts
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import Batch, Change, Precondition, Put, Replicated
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of, with_level
-from holdfast.storage.keyring import split_link
+from holdfast.storage.key_wrapping import can_open, split_link
 
 IDLE_S = 1.0
 """How long to rest when there is nothing to do."""
@@ -63,6 +63,11 @@ _WENT_BACK = (
     "the primary was recovered from a lost quorum, and its log no longer has the place up to which this secondary has"
     " everything: it may lack writes that were acknowledged and are here. Nothing was changed. Promote this cluster to"
     " keep them; to give them up, have it follow the primary anew with update-primary"
+)
+
+_KEYRING_UNREADABLE = (
+    "the primary's keyring is wrapped under a key that this cluster was not given, because one of the two missed a root"
+    " key rotation. This cluster's data stays readable. Create a new secondary token, and run update-primary here"
 )
 
 _log = structlog.stdlib.get_logger(__name__)
@@ -362,9 +367,10 @@ class Receiver:
         `propose` raises."""
         await self._follow_feature_level(FeatureLevel(place.feature_level), may_lower=bookmark.copying)
         self._stalled_since_s = None
-        keyring = self._raft.state.get(KEYRING_KEY)
+        keyring, changes = self._raft.state.get(KEYRING_KEY), tuple(changes)
+        self._check_keyring(changes)
         link = b"" if keyring is None else split_link(keyring.value)[0]
-        changes = tuple(_linked(change, link) for change in changes) if link else tuple(changes)
+        changes = tuple(_linked(change, link) for change in changes) if link else changes
         if bookmark.usable and not bookmark.whole:  # going back undoes this, and a request that is sent again counts
             changes = tuple(replace(change, request=None) for change in changes)
             for puts in undo.undo_records(self._raft.state, changes):
@@ -385,6 +391,16 @@ class Receiver:
         put, unchanged = Put(SEAL_KEY, with_level(seal.value, level)), Precondition(SEAL_KEY, seal.revision)
         await self._propose(Batch(puts=(put,), preconditions=(unchanged,)))
         _log.info("feature_level_followed", feature_level=int(level))
+
+    def _check_keyring(self, changes: Iterable[Change]) -> None:
+        """Raise PrimaryTrouble if the changes would leave this cluster with a keyring that it cannot open."""
+        incoming = [put.value for change in changes for put in change.puts if put.key == KEYRING_KEY]
+        if not incoming:
+            return
+        stored, public_key = self._raft.state.values([KEYRING_KEY, PUBLIC_KEY])
+        if stored is not None and not can_open(incoming[-1], stored=stored, own_public_key=public_key or b""):
+            node = "" if self._primary is None else self._primary.node
+            raise PrimaryTrouble(node, FailedPrecondition(_KEYRING_UNREADABLE))
 
     async def _propose(self, batch: Batch) -> int:
         """Have a batch applied if the standing and the bookmark are those that this node has seen."""

@@ -64,12 +64,14 @@ class Epoch(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True):
-    """Another cluster. authority: the CA of its nodes, PEM. nodes: their ids and cluster addresses."""
+    """Another cluster. authority: the CA of its nodes, PEM. nodes: their ids and cluster addresses. public_key: what
+    the keyring's wrapping key is encrypted to after a root key rotation; empty until the cluster has stored it."""
 
     cluster_id: str
     name: str
     authority: str
     nodes: Mapping[str, str]
+    public_key: bytes = b""
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):

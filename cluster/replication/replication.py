@@ -29,7 +29,7 @@ from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.replication.transitions import Transitions
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
+from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY, decode_config
 from holdfast.proto.errors import FailedPrecondition, NotLeader, Unavailable, Uninitialized
 from holdfast.storage.batch import Batch
 
@@ -119,11 +119,13 @@ class Replication:
             raise Uninitialized("the cluster has no keys yet: run `holdfast operator init`")
         config = decode_config(seal.value)
         members = [peer.member for peer in self._raft.status().peers]
+        public_key = self._raft.state.get(PUBLIC_KEY)
         return Site(
             cluster_id=config.cluster_id,
             name=config.cluster_name,
             authority=self._authority,
             nodes={member.node_id: member.cluster_address for member in members},
+            public_key=b"" if public_key is None else public_key.value,
         )
 
     @property

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from holdfast.cluster.replication.records import Filter, Invitation, Mode, Role, Secondary, Site, Standing
 from holdfast.cluster.replication.standing_changes import StandingChanges
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
+from holdfast.storage.batch import Batch
 
 SECRET_BYTES = 32
 INVITATIONS_MAX, SECONDARIES_MAX = 16, 16
@@ -75,15 +76,17 @@ class Secondaries(StandingChanges):
         await self._store(replace(standing, invitations=left, secondaries=(*others, secondary)))
         return secondary
 
-    async def revoke(self, name: str) -> None:
-        """Let a secondary in no more, whether it has used its token or not."""
+    async def revoke(self, name: str, more: Batch | None = None) -> None:
+        """Let a secondary in no more, whether it has used its token or not. more: committed in the same batch."""
         standing = self._primary()
         secondaries = tuple(one for one in standing.secondaries if one.id != name)
         invitations = tuple(one for one in standing.invitations if one.id != name)
         if (secondaries, invitations) == (standing.secondaries, standing.invitations):
             raise NotFound("there is no secondary of this id: see the status")
         announce_to = tuple(one for one in standing.announce_to if one != name)
-        await self._store(replace(standing, secondaries=secondaries, invitations=invitations, announce_to=announce_to))
+        await self._store(
+            replace(standing, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
+        )
 
     async def filter(self, name: str, wanted: Filter) -> None:
         """Change what a secondary gets, which may not have used its token yet. It learns so with its next question, and

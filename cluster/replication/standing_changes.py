@@ -81,6 +81,8 @@ class StandingChanges:
             }
             batch = replace(batch, puts=(*batch.puts, *retention.values()))
         seen = Precondition(STANDING_KEY, self._standings.revision)
-        outcome = await self._raft.propose(replace(batch, preconditions=(seen,)), timeout_s=COMMIT_S)
+        outcome = await self._raft.propose(
+            replace(batch, preconditions=(seen, *batch.preconditions)), timeout_s=COMMIT_S
+        )
         if not isinstance(outcome, Applied):
             raise Conflict("the replication was changed by someone else at the same time: look at its status")

@@ -5,19 +5,24 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal import key_policy
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.proto.errors import Conflict
+from holdfast.storage import key_wrapping
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.keyring import Keyring, link
+from holdfast.storage.batch import Batch, Precondition, Put
+from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import CLEAR_NAMES_END
 from holdfast.storage.transaction import Transaction
 
 JOIN_PATH, LOCAL_PATH = "cluster/join", "local"
+
+COMMIT_S = 10.0
 
 
 async def taken_over(
@@ -28,15 +33,22 @@ async def taken_over(
     shared_key: bytes,
     mode: Mode,
     random_bytes: Callable[[int], bytes],
+    exported_keys: bytes = b"",
 ) -> Batch:
     """The batch that has this cluster open another one's data with its own root key; empty where it has these keys
     already. keyring: as all clusters have it. shared_key: what it is wrapped under. A performance secondary keeps its
     tokens and leases, too. Raises Corruption when keyring and key do not belong together, and InvalidArgument when it
-    has too many of them."""
-    front = seal.with_root_key(lambda root_key: link(root_key, shared_key, random_bytes))
+    has too many of them. exported_keys: see `Keyring.export_keys`."""
+    key_id = key_wrapping.header_of(keyring).key_id
+    keys = (shared_key, *key_wrapping.open_link(exported_keys, (shared_key,)))
+    if key_id:
+        front = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, keys, key_id, random_bytes))
+    else:
+        front = seal.with_root_key(lambda root_key: key_wrapping.link(root_key, shared_key, random_bytes))
     theirs = seal.with_root_key(lambda root_key: Keyring.unwrap(front + keyring, root_key))
     if theirs.succeeds(seal.barrier.keyring):
         theirs.close()
+        await _extend_link(raft, seal, keys, key_id, random_bytes)
         return Batch()
     before, barrier = Transaction(raft, seal.barrier), Barrier(theirs, random_bytes)
     try:
@@ -51,6 +63,24 @@ async def taken_over(
         barrier.close()
     old = [key for key, _ in raft.state.stored_after(CLEAR_NAMES_END, FIRST_KEYS[mode])]
     return Batch(puts=(Put(KEYRING_KEY, front + keyring), *kept.puts), deletes=tuple(old))
+
+
+async def _extend_link(
+    raft: RaftNode, seal: SealManager, keys: tuple[bytes, ...], key_id: bytes, random_bytes: Callable[[int], bytes]
+) -> None:
+    """Add the primary's wrapping keys to the link, if this cluster has missed a root key rotation. Raises Conflict."""
+    await seal.refresh()
+    record = raft.state.get(KEYRING_KEY)
+    assert record is not None, "the node is unsealed"
+    wrapped = key_wrapping.split_link(record.value)[1]
+    if key_wrapping.header_of(wrapped).key_id == key_id:
+        return
+    secrets = tuple(dict.fromkeys((*keys, *seal.barrier.keyring.linked_keys)))
+    link = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, secrets, key_id, random_bytes))
+    batch = Batch(puts=(Put(KEYRING_KEY, link + wrapped),), preconditions=(Precondition(KEYRING_KEY, record.revision),))
+    if not isinstance(await raft.propose(batch, timeout_s=COMMIT_S), Applied):
+        raise Conflict("the keyring changed at the same time: create a new secondary token and retry")
+    await seal.refresh()
 
 
 async def _below(transaction: Transaction, path: str) -> list[str]:

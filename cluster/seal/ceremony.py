@@ -115,18 +115,24 @@ class CeremonyStore(Generic[R]):
         view.transaction.delete(self._path)
 
     async def commit(
-        self, view: CeremonyView[R], *, seal: SealConfig | None = None, wait_s: float | None = None
+        self,
+        view: CeremonyView[R],
+        *,
+        seal: SealConfig | None = None,
+        more: Batch | None = None,
+        wait_s: float | None = None,
     ) -> bool:
         """Commit the view's transaction, with the seal as it was seen; `seal` replaces it. Returns whether it took
         effect; False: something else changed meanwhile. wait_s: how long at most to ask for the outcome. Raises as
-        `settle.commit`."""
+        `settle.commit`. more: further puts and preconditions."""
+        more = more or Batch()
         first = view.transaction.batch()
         puts = () if seal is None else (Put(SEAL_KEY, encode_config(seal, view.feature_level)),)
         request = RequestRecord(key=self._runtime.random_bytes(REQUEST_KEY_BYTES), response=b"")
         batch = Batch(
-            puts=puts + first.puts,
+            puts=puts + more.puts + first.puts,
             deletes=first.deletes,
-            preconditions=(*first.preconditions, Precondition(SEAL_KEY, view.seal_revision)),
+            preconditions=(*first.preconditions, *more.preconditions, Precondition(SEAL_KEY, view.seal_revision)),
             request=request,
         )
 

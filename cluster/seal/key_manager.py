@@ -10,11 +10,14 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import key_policy, reencryption, rotation
 from holdfast.cluster.seal.key_policy import KeyPolicy
+from holdfast.cluster.seal.records import PUBLIC_KEY
 from holdfast.cluster.seal.reencryption import Pass, Reencryption
 from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.usage import BLOCK, EncryptionCount, promoted, standing_of, went_back
 from holdfast.proto.errors import Corruption
+from holdfast.storage.batch import Batch, Put
+from holdfast.storage.key_wrapping import public_key
 from holdfast.storage.keyring import TERMS_MAX
 from holdfast.storage.transaction import Transaction
 
@@ -65,6 +68,8 @@ class KeyManager:
             self.retirement.reset()
             return IDLE_S
         standing = await standing_of(self._consensus)
+        if standing is not None:
+            await self._store_public_key()
         if standing is not None and standing.following is not None:
             self.seen = None  # the primary rotates the keys of all clusters
             policy = await self._secondary_policy()
@@ -88,6 +93,14 @@ class KeyManager:
         if why and rewritten is None:
             return await self._rotate(why)
         return _pause_s(rewritten, policy)
+
+    async def _store_public_key(self) -> None:
+        """Store the public key of the root key, so that sealed nodes can report it and check keyrings against it."""
+        if await self._consensus.get(PUBLIC_KEY) is None:
+            fence = self._seal.barrier.fence
+            assert fence is not None, "the keyring of an unsealed node is stored"
+            batch = Batch(puts=(Put(PUBLIC_KEY, self._seal.with_root_key(public_key)),), preconditions=(fence,))
+            await self._consensus.propose(batch, timeout_s=rotation.TIMEOUT_S)
 
     async def _secondary_policy(self) -> KeyPolicy:
         """The policy, or the default if an earlier release has lost its key; the sweep then reports the record."""

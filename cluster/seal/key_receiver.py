@@ -18,7 +18,15 @@ from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.key_sender import ASK_CALL, DELIVER_CALL, OFFER_CALL, Delivery, Offered
+from holdfast.cluster.seal.key_sender import (
+    ASK_CALL,
+    BARRIER_TIMEOUT_S,
+    CATCH_UP,
+    DELIVER_CALL,
+    OFFER_CALL,
+    Delivery,
+    Offered,
+)
 from holdfast.cluster.seal.key_transfer import PendingKey
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import (
@@ -155,8 +163,10 @@ class KeyReceiver:
     # Being given
 
     async def _offered(self, caller: str, payload: bytes) -> bytes:
-        del payload
         self._check_member(caller)
+        if payload == CATCH_UP:
+            await self._consensus.read_barrier(timeout_s=BARRIER_TIMEOUT_S)
+            await self._seal.refresh()
         if not self._seal.initialized:
             raise Uninitialized("this node has not yet received the cluster's keys from its peers; try again")
         if not self._seal.sealed:

@@ -26,7 +26,10 @@ ASK_CALL = "seal.ask"
 """A sealed member asks for the root key. KeyRequest -> the wrapped key."""
 
 OFFER_CALL = "seal.offer"
-"""A member that holds the root key offers it. Empty -> Offered."""
+"""A member that holds the root key offers it. Empty or CATCH_UP -> Offered."""
+
+CATCH_UP = b"catch up"
+"""The root key was just rotated: the member must apply that before it says whether it needs the key."""
 
 DELIVER_CALL = "seal.deliver"
 """The member that offered it delivers it. Delivery -> empty."""
@@ -109,17 +112,19 @@ class KeySender:
         self._admit(caller)
         return await self._wrapped_for(caller, decode_message(payload, KeyRequest, "a request for the root key"))
 
-    async def unseal_members(self) -> list[Result]:
+    async def unseal_members(self, *, rotated: bool = False) -> list[Result]:
         """Unseal every other member, on behalf of the share holders who gave a threshold of shares to this node just
-        now. One result for each, this node excepted; what fails at one stops nothing at the others."""
+        now. One result for each, this node excepted; what fails at one stops nothing at the others.
+        rotated: whether the root key has just been replaced."""
+        offer = CATCH_UP if rotated else b""
         members = [peer.member.node_id for peer in self._consensus.status().peers]
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._unseal(name)) for name in members if name != self._node_id]
+            tasks = [group.create_task(self._unseal(name, offer)) for name in members if name != self._node_id]
         return [task.result() for task in tasks]
 
-    async def _unseal(self, node_id: str) -> Result:
+    async def _unseal(self, node_id: str, offer: bytes) -> Result:
         try:
-            offered = await self._calls.call(node_id, OFFER_CALL, b"", timeout_s=CALL_TIMEOUT_S)
+            offered = await self._calls.call(node_id, OFFER_CALL, offer, timeout_s=CALL_TIMEOUT_S)
             request = decode_message(offered, Offered, "its answer").request
             if request is None:
                 return Result(node_id, unsealed=True, already=True)

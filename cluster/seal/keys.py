@@ -50,6 +50,11 @@ class OpenKeys:
             self.barrier.adopt(Keyring.unwrap(record.value, self._root_key, retained.wrapped.values()), _fence(record))
             self._source = record, retained
 
+    def replace_root_key(self, root_key: bytes, record: Record, retained: RetainedKeyrings) -> None:
+        """Switch to a rotated root key and the keyring that came with it. Raises Corruption."""
+        self._root_key = root_key
+        self.adopt(record, retained)
+
     def lend(self, use: Callable[[bytes], T]) -> T:
         """What `use` makes of the root key; it must not keep the key."""
         return use(self._root_key)

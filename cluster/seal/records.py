@@ -36,6 +36,9 @@ SEAL_KEY = feature_level.SEAL_KEY
 KEYRING_KEY = cluster_key("keyring")
 """Where the keyring is, wrapped under the root key."""
 
+PUBLIC_KEY = cluster_key("keyring/public")
+"""Where a replicating cluster stores the public key of its root key (`storage/key_wrapping.py`), for its primary."""
+
 _WRAP_FORMAT = 1
 _NONCE_BYTES = 12
 _HEADER_BYTES = 1 + _NONCE_BYTES

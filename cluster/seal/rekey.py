@@ -1,4 +1,4 @@
-"""Rekey: new shares, and a new threshold, over the same root key. A ceremony of the holders of the shares in force.
+"""Rekey: new shares, and a new threshold, for the root key. A ceremony of the holders of the shares in force.
 
     init -> current shares up to their threshold -> new shares handed out, once
          -> (verification) new shares up to the new threshold -> the new set is in force
@@ -7,8 +7,8 @@ With verification, the new seal waits in the ceremony's record, encrypted, and t
 threshold of the *new* shares has been seen to work. So no crash and no lost answer can leave a cluster whose shares
 nobody holds. Without it, the answer that carries the shares may be lost after the switch.
 
-The seal is one record, so that at any moment exactly one set opens the cluster. The root key does not change: a
-provider's wrap of it and what an open node holds stay as they are.
+The seal is one record, so that at any moment exactly one set opens the cluster. The root key changes only on request
+(`root_rotation.py`), and then always with verification.
 """
 
 from __future__ import annotations
@@ -32,10 +32,12 @@ from holdfast.cluster.seal.ceremony import (
 from holdfast.cluster.seal.initialize import split_counts
 from holdfast.cluster.seal.recipients import Recipients
 from holdfast.cluster.seal.records import SealConfig, decode_config, encode_config
+from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.share_set import make_share_set
 from holdfast.cluster.seal.shares import Shares
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, OutcomeUnknown, Unavailable
+from holdfast.storage.keyring import KEY_BYTES
 
 PATH = "cluster/ceremony/rekey"
 
@@ -44,11 +46,12 @@ _BEGIN = "holdfast operator rekey -init"
 _ATTEMPTS_MAX = 5
 
 
-class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """What is replicated of a rekey.
 
     pending: the seal that waits for verification, in its stored form; empty before. verification_nonce: names the
     verification round; empty before. replaces: the set whose holders had the new shares made; empty before.
+    rotate_root_key: whether the new shares are for a new root key; set only at feature level 2, and omitted otherwise.
     """
 
     nonce: str
@@ -59,6 +62,7 @@ class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     pending: bytes = b""
     verification_nonce: str = ""
     replaces: str = ""
+    rotate_root_key: bool = False
 
     def __repr__(self) -> str:
         return f"<RekeyRecord pending={bool(self.pending)}>"
@@ -69,6 +73,7 @@ class RekeyStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     nonce: names the ceremony; empty when none is under way. progress, required: current shares given and needed.
     verification_*: the same of the verification round, once there is one. set_id: of the shares in force.
+    sealed_nodes: the nodes that did not receive the root key when its rotation completed.
     """
 
     set_id: str
@@ -83,6 +88,8 @@ class RekeyStatus(msgspec.Struct, frozen=True, kw_only=True):
     recipients: str = ""
     fingerprints: tuple[str, ...] = ()
     complete: bool = False
+    rotate_root_key: bool = False
+    sealed_nodes: tuple[str, ...] = ()
 
 
 class NewShares(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,9 +108,18 @@ class NewShares(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Rekey:
-    """The ceremony, on the leader. One at a time in a cluster."""
+    """The ceremony, on the leader. One at a time in a cluster. root_rotation: needed to change the root key."""
 
-    def __init__(self, consensus: Consensus, seal: SealManager, *, runtime: Runtime, wait_s: float = 60.0) -> None:
+    def __init__(
+        self,
+        consensus: Consensus,
+        seal: SealManager,
+        *,
+        runtime: Runtime,
+        wait_s: float = 60.0,
+        root_rotation: RootRotation | None = None,
+    ) -> None:
+        self._root_rotation = root_rotation
         self._seal = seal
         self._runtime = runtime
         self._current = ShareCollector(runtime.random_bytes)
@@ -120,16 +136,25 @@ class Rekey:
         """What is under way. Raises as `CeremonyStore.open`."""
         return self._status(await self._store.open())
 
-    async def init(self, *, shares: int, threshold: int, verify: bool, recipients: Recipients | None) -> RekeyStatus:
+    async def init(
+        self, *, shares: int, threshold: int, verify: bool, recipients: Recipients | None, rotate_root_key: bool = False
+    ) -> RekeyStatus:
         """Begin. shares, threshold: 0 stands for 5 and 3. Raises InvalidArgument; FailedPrecondition when one is under
-        way; OutcomeUnknown (the status shows it)."""
+        way, or the root key cannot be rotated; OutcomeUnknown (the status shows it)."""
         shares, threshold = split_counts(shares, threshold)
         async with self._one_by_one:
             view = await self._store.open()
             if view.record is not None:
                 raise under_way(_WHAT, view.record.nonce)
+            if rotate_root_key:
+                await self._rotation().check()
             record = RekeyRecord(
-                nonce=self._nonce(), shares=shares, threshold=threshold, verify=verify, recipients=recipients
+                nonce=self._nonce(),
+                shares=shares,
+                threshold=threshold,
+                verify=verify or rotate_root_key,
+                recipients=recipients,
+                rotate_root_key=rotate_root_key,
             )
             self._store.put(view, record)
             await self._commit(view)
@@ -221,7 +246,7 @@ class Rekey:
         """New shares over the root key, in force or pending, and certainly so."""
         record = _under_way(view)
         config, made = make_share_set(
-            root_key=root_key,
+            root_key=self._runtime.random_bytes(KEY_BYTES) if record.rotate_root_key else root_key,
             shares=record.shares,
             threshold=record.threshold,
             cluster_id=view.config.cluster_id,
@@ -260,17 +285,30 @@ class Rekey:
         raise Conflict("the rekey was changed by someone else at the same time: nothing was made; ask for the status")
 
     async def _put_in_force(self, view: CeremonyView[RekeyRecord], pending: SealConfig, root_key: bytes) -> RekeyStatus:
-        if not self._holds(root_key):
+        rotation = self._rotation() if _under_way(view).rotate_root_key else None
+        if rotation is None and not self._holds(root_key):
             raise Corruption("the new seal opens another root key than this node holds: cancel the rekey")
         record, seen = view.record, view.seal_revision
         for _ in range(_ATTEMPTS_MAX):
             self._store.delete(view)
-            if await self._store.commit(view, seal=pending):
-                return RekeyStatus(set_id=pending.set_id.hex(), required=pending.threshold, complete=True)
+            more = None if rotation is None else await rotation.prepare(root_key)
+            if await self._store.commit(view, seal=pending, more=more):
+                return RekeyStatus(
+                    set_id=pending.set_id.hex(),
+                    required=pending.threshold,
+                    complete=True,
+                    rotate_root_key=rotation is not None,
+                    sealed_nodes=() if rotation is None else await rotation.finish(),
+                )
             view = await self._store.open()
             if view.record != record or view.seal_revision != seen:
                 break
         raise Conflict("the rekey was changed by someone else at the same time: ask for the status")
+
+    def _rotation(self) -> RootRotation:
+        if self._root_rotation is None:
+            raise FailedPrecondition("this node cannot rotate the root key: run a rekey without that option")
+        return self._root_rotation
 
     def _holds(self, root_key: bytes) -> bool:
         return self._seal.with_root_key(lambda held: hmac.compare_digest(held, root_key))
@@ -291,6 +329,7 @@ class Rekey:
             threshold=record.threshold,
             progress=self._current.given(record.nonce),
             verify=record.verify,
+            rotate_root_key=record.rotate_root_key,
             verification_nonce=record.verification_nonce,
             verification_progress=self._new.given(record.verification_nonce) if record.pending else 0,
             recipients="" if record.recipients is None else record.recipients.kind,

@@ -68,6 +68,21 @@ async def drop_terms(
     await _replace(consensus, seal, lambda keyring: keyring.without(terms), random_bytes, (guard,))
 
 
+def replacing_batch(
+    seal: SealManager,
+    change: Callable[[Keyring], Keyring],
+    random_bytes: Callable[[int], bytes],
+    guards: tuple[Precondition, ...] = (),
+) -> Batch:
+    """The batch that replaces the keyring in use by a changed one. It conflicts if that is not the stored keyring."""
+    barrier = seal.barrier
+    assert barrier.fence is not None, "the keyring of an open node is stored"
+    changed = change(barrier.keyring)
+    wrapped = seal.with_root_key(lambda root_key: changed.wrap(root_key, random_bytes))
+    changed.close()
+    return Batch(puts=(Put(KEYRING_KEY, wrapped),), preconditions=(barrier.fence, *guards))
+
+
 async def _replace(
     consensus: Consensus,
     seal: SealManager,
@@ -79,13 +94,7 @@ async def _replace(
     for _ in range(_ATTEMPTS_MAX):
         await consensus.read_barrier(timeout_s=TIMEOUT_S)
         await seal.refresh()
-        # No await from here to the proposal: fence, keyring and root key belong together.
-        barrier = seal.barrier
-        assert barrier.fence is not None, "the keyring of an open node is stored"
-        changed = change(barrier.keyring)
-        wrapped = seal.with_root_key(lambda root_key, made=changed: made.wrap(root_key, random_bytes))  # type: ignore[misc]
-        changed.close()
-        batch = Batch(puts=(Put(KEYRING_KEY, wrapped),), preconditions=(barrier.fence, *guards))
+        batch = replacing_batch(seal, change, random_bytes, guards)
         outcome = await consensus.propose(batch, timeout_s=TIMEOUT_S)
         await seal.refresh()
         if not isinstance(outcome, Conflicted):

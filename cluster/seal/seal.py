@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TypeVar
 
 from holdfast.cluster.raft.consensus import Consensus, Role
@@ -33,6 +33,7 @@ from holdfast.proto.errors import (
 )
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
+from holdfast.storage.key_wrapping import link_header, public_key
 from holdfast.storage.keyring import Keyring, split_link
 from holdfast.storage.transaction import Transaction
 
@@ -74,11 +75,12 @@ class SealManager:
         self._progress: UnsealProgress | None = None
         self._keys: OpenKeys | None = None
         self._retained = RetainedKeyrings()  # as of the latest `_read_records`
+        self._expected_root_key = b""
         self._last_seal_reason = ""
         self._last_seal_time_s: float | None = None
         self._for_cluster = False  # whether every share given in the ceremony under way was given for the cluster
         self.was_unsealed = False
-        """Whether this node has held the keys since it was started."""
+        """Whether this node has held the current root key since it was started."""
         self._undelivered: deque[bytes] = deque(maxlen=_UNDELIVERED_MAX)  # set ids of shares that never got out
         self._initializing = asyncio.Lock()
         self._listeners: list[Callable[[SealStatus], None]] = []
@@ -264,11 +266,19 @@ class SealManager:
         assert self._keys is not None
         return self._keys.lend(use)
 
-    def open_keyring(self, wrapped: bytes) -> Keyring:
-        """A keyring that this cluster stored earlier, with the retained keys. The caller closes it.
+    def expect_root_key(self, root_key: bytes) -> None:
+        """Stay unsealed if a rotation to this root key is applied. Raises as `barrier`."""
+        _ = self.barrier
+        self._expected_root_key = root_key
+
+    def open_keyring(self, wrapped: bytes, retained: Iterable[bytes] | None = None) -> Keyring:
+        """A keyring that this cluster stored earlier, possibly under a former root key. The caller closes it.
+        retained: the retained keyrings that go with it; by default the current ones.
 
         Raises as `barrier`, and Corruption."""
-        return self.with_root_key(lambda root_key: Keyring.unwrap(wrapped, root_key, self._retained.wrapped.values()))
+        known = self.barrier.keyring.linked_keys
+        others = self._retained.wrapped.values() if retained is None else retained
+        return self.with_root_key(lambda root_key: Keyring.unwrap(wrapped, root_key, others, known))
 
     def reset_unseal(self) -> SealStatus:
         """Forget the shares given so far."""
@@ -284,7 +294,7 @@ class SealManager:
             self._progress.reset()
         if self._keys is None:
             return
-        keys, self._keys = self._keys, None
+        keys, self._keys, self._expected_root_key = self._keys, None, b""
         keys.close()
         self._last_seal_reason, self._last_seal_time_s = reason, self._runtime.wall_clock()
         self._move(SealEvent.CLOSED)
@@ -297,8 +307,16 @@ class SealManager:
         if self._keys is None:
             return
         record = _present(keyring_record)
-        if split_link(record.value)[0] == self._keys.barrier.keyring.link:
+        link = split_link(record.value)[0]
+        if link == self._keys.barrier.keyring.link:
             self._keys.adopt(record, self._retained)
+        elif (header := link_header(link)) is not None and header.owner != self._keys.lend(public_key):
+            root_key, self._expected_root_key = self._expected_root_key, b""
+            if root_key and header.owner == public_key(root_key):
+                self._keys.replace_root_key(root_key, record, self._retained)
+            else:
+                self.was_unsealed = False  # so that it uses providers and peers, as after a start
+                self.seal("the root key was rotated")
         else:
             root_key = self._keys.lend(bytes)
             self.seal("the cluster took over the data and the keys of another cluster")

@@ -22,7 +22,6 @@ from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fata
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 from holdfast.storage.batch import Precondition
 from holdfast.storage.feature_level import level_of
-from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import CLEAR_NAMES_END
 
 BARRIER_TIMEOUT_S = 10.0
@@ -110,7 +109,7 @@ class Restorer:
         await self._seal.refresh()
         current = self._seal.open_keyring(keyring_record.value)
         try:
-            earlier = self._seal.with_root_key(lambda root_key: Keyring.unwrap(head.keyring, root_key, head.retained))
+            earlier = self._seal.open_keyring(head.keyring, head.retained)
         except Corruption:
             return "the snapshot's keyring does not open with this cluster's root key: it was replaced since"
         if not current.covers(earlier):

@@ -5,6 +5,7 @@ plaintext   msgpack of the members below
 
 The envelope is made under the active key term. A token opens while the keyring has its term: rotating the key ends
 none, dropping an old term (after its records were encrypted anew) ends those that were made under it, early.
+Revoking a secondary or rotating the root key invalidates all existing batch tokens.
 A token that was made with another ends with that one, and one that came of a login with the auth method's mount: both
 are looked at with every use. It cannot be renewed or revoked, makes no tokens and has no accessor.
 """
@@ -26,6 +27,7 @@ from holdfast.proto.errors import Corruption, FailedPrecondition
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Precondition
 from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.envelope import term_of
 from holdfast.storage.keyring import UnknownTerm
 
 BATCH_PREFIX = "hfb."
@@ -111,6 +113,8 @@ class BatchTokens:
                 if not await self._barrier().refresh():
                     return None
                 plain = self._barrier().decrypt_current(_purpose(scope), envelope)
+            if term_of(envelope) < self._barrier().keyring.oldest_token_term:
+                return None
         except Corruption:  # what an unauthenticated client sends is no record of ours
             return None
         try:

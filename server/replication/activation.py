@@ -41,7 +41,7 @@ class ActivationRequest(Redacted, frozen=True):
 
 class ActivationResponse(msgspec.Struct, frozen=True):
     """What it is given. root_key: see key_transfer. keyring: as all clusters have it. site: the primary. upstream: see
-    Standing."""
+    Standing. exported_keys: see `Keyring.export_keys`."""
 
     root_key: bytes
     keyring: bytes
@@ -49,6 +49,7 @@ class ActivationResponse(msgspec.Struct, frozen=True):
     site: Site
     secondary_id: str
     upstream: Standing | None = None
+    exported_keys: bytes = b""
 
     def __repr__(self) -> str:
         return f"<ActivationResponse to {self.secondary_id}>"

@@ -78,9 +78,11 @@ class Enrolment:
         asked = activation.unpack(request)
         certificates(asked.site.authority.encode())  # one that is none would keep the others' from being trusted
         check_secondary_level(asked.supported_level, self._raft.state.feature_level)
-        keyring = self._seal.barrier.keyring
+        _ = self._seal.barrier  # raises Sealed before the token is used up
         admit = self._replication.transitions.admit
         secondary = await admit(asked.secret, asked.key.public_key, asked.site, asked.mode)
+        await self._seal.refresh()
+        keyring = self._seal.barrier.keyring
         site, standing = self._replication.site(), self._replication.standings.current
         record = self._raft.state.get(KEYRING_KEY)
         assert standing is not None
@@ -90,8 +92,9 @@ class Enrolment:
                 keyring.shared_key(root_key), asked.key, giver=site.cluster_id, receiver=asked.site.cluster_id
             )
         )
+        exported = self._seal.with_root_key(lambda key: keyring.export_keys(key, self._runtime.random_bytes))
         stored = split_link(record.value)[1]
-        answer = ActivationResponse(root_key, stored, standing.epochs, site, secondary.id, standing.upstream)
+        answer = ActivationResponse(root_key, stored, standing.epochs, site, secondary.id, standing.upstream, exported)
         return secondary, activation.pack(answer)
 
     # The secondary
@@ -133,6 +136,7 @@ class Enrolment:
             self._seal,
             keyring=given.keyring,
             shared_key=shared_key,
+            exported_keys=given.exported_keys,
             mode=mode,
             random_bytes=self._runtime.random_bytes,
         )

@@ -33,6 +33,7 @@ def rekey_answer(status: RekeyStatus) -> Response:
             "verification_progress": status.verification_progress,
             "recipients": status.recipients,
             "set_id": status.set_id,
+            "rotate_root_key": status.rotate_root_key,
         }
     )
 
@@ -48,7 +49,11 @@ def verified_answer(status: RekeyStatus) -> Response:
             "progress": status.verification_progress,
             "complete": status.complete,
             "rekey": rekey_answer(status).data,
-        }
+        },
+        warnings=tuple(
+            f"{node_id} did not receive the new root key: unseal it with the new keys"
+            for node_id in status.sealed_nodes
+        ),
     )
 
 

@@ -17,6 +17,7 @@ from holdfast.cluster.seal.generate_root import GenerateRoot, MakeToken
 from holdfast.cluster.seal.initialize import split_counts
 from holdfast.cluster.seal.recipients import checked
 from holdfast.cluster.seal.rekey import NewShares, Rekey
+from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.core.plugin import (
@@ -60,6 +61,9 @@ _REKEY = {
     "require_verification": Boolean("Whether the new shares count only once they were seen to work.", default=False),
     "pgp_keys": Texts("OpenPGP keys to encrypt the shares to, one each.", distinct=False),
     "age_recipients": Texts("age recipients to encrypt the shares to, one each.", distinct=False),
+    "rotate_root_key": Boolean(
+        "Also replace the root key, and invalidate all batch tokens. Implies `require_verification`.", default=False
+    ),
 }
 _RECOVER = {"nonce": NONCE, "provider": Text("The unseal provider that opens the root key.", required=True)}
 _POLICY = {
@@ -89,6 +93,7 @@ class KeyPaths:
         seal: SealManager,
         make_token: MakeToken,
         recover: Recover,
+        root_rotation: RootRotation,
         event: Callable[..., None],
         runtime: Runtime,
     ) -> None:
@@ -97,7 +102,7 @@ class KeyPaths:
         self._recover = recover
         self._event = event
         self._runtime = runtime
-        self._rekey = Rekey(consensus, seal, runtime=runtime)
+        self._rekey = Rekey(consensus, seal, runtime=runtime, root_rotation=root_rotation)
         self._root = GenerateRoot(consensus, seal, make_token=make_token, token_chars=TOKEN_CHARS, runtime=runtime)
         seal.on_change(self._seal_changed)
         consensus.on_role_change(self._role_changed)
@@ -180,7 +185,11 @@ class KeyPaths:
         recipients = checked(kind, keys, shares) if kind else None
         return rekey_answer(
             await self._rekey.init(
-                shares=shares, threshold=threshold, verify=ctx.data["require_verification"], recipients=recipients
+                shares=shares,
+                threshold=threshold,
+                verify=ctx.data["require_verification"],
+                recipients=recipients,
+                rotate_root_key=ctx.data["rotate_root_key"],
             )
         )
 
@@ -224,6 +233,8 @@ class KeyPaths:
         status = await self._rekey.verify(ctx.data["nonce"], ctx.data["key"])
         if status.complete:
             self._event("rekey_complete", set_id=status.set_id)
+            if status.rotate_root_key:
+                self._event("root_key_rotated", set_id=status.set_id)
         return verified_answer(status)
 
     async def _verification_restart(self, ctx: ActionContext) -> Response:

@@ -38,6 +38,7 @@ from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.operation_token import CEREMONY_PATH, OperationTokens
+from holdfast.server.replication.revocation import revoke_secondary
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.server.replication.status import status_of
 from holdfast.server.replication.unsent.service import UnsentChanges
@@ -319,9 +320,9 @@ class ReplicationPaths:
         return Response()
 
     async def _revoke(self, ctx: ActionContext) -> Response:
-        await self._replication.transitions.revoke(ctx.data["id"])
+        warnings = await revoke_secondary(ctx.data["id"], self._replication, self._raft, self._seal, self._runtime)
         self._event("secondary_revoked", secondary=ctx.data["id"])
-        return Response()
+        return Response(warnings=warnings)
 
     async def _activate(self, ctx: ActionContext) -> Response:
         """A new secondary comes with its token."""

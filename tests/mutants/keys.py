@@ -8,6 +8,11 @@ def keys(name: str) -> str:
     return f"tests/unit/replication/test_replication_keys.py::test_{name}"
 
 
+def root_rotation(name: str) -> str:
+    """A scenario with a root key rotation."""
+    return f"tests/unit/replication/test_replication_root_rotation.py::test_{name}"
+
+
 MUTANTS = (
     Mutant(
         "replaced_keyring_is_discarded",
@@ -56,5 +61,21 @@ MUTANTS = (
         "        if record is None or (not secondary and record.revision > marker):\n",
         "        if True:\n",
         (keys("a_re_encryption_from_before_a_failover_does_not_drop_terms_after_the_failback"),),
+    ),
+    Mutant(
+        "root_rotation_keeps_the_wrapping_key",
+        "a revoked secondary opens the keyring after a root key rotation",
+        "storage/key_wrapping.py",
+        "        key = random_bytes(KEY_BYTES)\n",
+        "        key = self.key or root_key\n",
+        (root_rotation("after_a_root_key_rotation_only_the_remaining_secondaries_can_open_the_keyring"),),
+    ),
+    Mutant(
+        "unreadable_keyring_is_accepted",
+        "a cluster that missed a root key rotation can never be unsealed again",
+        "cluster/replication/receiver.py",
+        "        self._check_keyring(changes)\n",
+        "",
+        (root_rotation("a_cluster_rejects_a_keyring_that_it_cannot_open_until_it_is_given_a_new_token"),),
     ),
 )

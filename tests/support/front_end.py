@@ -170,7 +170,7 @@ class FrontEndNode:
             ).mounts(),
             *KeyPaths(
                 consensus=consensus, seal=self.seal, make_token=lambda txn: self.core.create_root_token(txn),
-                recover=self.sealing.recover_root_key,
+                recover=self.sealing.recover_root_key, root_rotation=self.sealing.root_rotation,
                 event=lambda name, **facts: self.events.append((name, facts)),
                 runtime=runtime,
             ).mounts(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -17,8 +18,12 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.takeover import taken_over
 from holdfast.cluster.seal import key_policy, rotation
 from holdfast.cluster.seal.key_manager import KeyManager
+from holdfast.cluster.seal.key_sender import Result
+from holdfast.cluster.seal.providers.wraps import Renewal
 from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.cluster.seal.rekey import NewShares, Rekey
 from holdfast.cluster.seal.retained_keyrings import MARKER_KEY
+from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.storage.keyring import split_link
 from holdfast.storage.keys import CLEAR_NAMES_END
@@ -89,6 +94,9 @@ class KeyedCluster(ReplicatingCluster):
             self.seal,
             keyring=primary.shared_keyring,
             shared_key=primary.seal.with_root_key(primary.seal.barrier.keyring.shared_key),
+            exported_keys=primary.seal.with_root_key(
+                lambda key: primary.seal.barrier.keyring.export_keys(key, os.urandom)
+            ),
             mode=mode,
             random_bytes=self.runtime("a").random_bytes,
         )
@@ -155,6 +163,34 @@ class KeyedCluster(ReplicatingCluster):
 
     async def rotate(self) -> None:
         await rotation.rotate(self.raft, self.seal, random_bytes=self.runtime("a").random_bytes, now_ms=0)
+
+    async def rotate_root_key(self) -> None:
+        """Run the whole ceremony. The cluster has no unseal provider and no other node."""
+
+        async def no_wraps(_root_key: bytes) -> Renewal:
+            return Renewal((), ())
+
+        async def no_members() -> list[Result]:
+            return []
+
+        runtime = self.runtime("a")
+        root = RootRotation(self.raft, self.seal, renew_wraps=no_wraps, unseal_members=no_members, runtime=runtime)
+        rekey = Rekey(self.raft, self.seal, runtime=runtime, root_rotation=root)
+        began = await rekey.init(shares=1, threshold=1, verify=False, recipients=None, rotate_root_key=True)
+        made = await rekey.give(began.nonce, self.shares[0])
+        assert isinstance(made, NewShares)
+        assert (await rekey.verify(made.verification_nonce, made.texts[0])).complete
+        self.shares = made.texts
+
+    async def hears_from_secondaries(self) -> None:
+        """Wait until every secondary, and each secondary of those, has reported its public key."""
+
+        def heard() -> bool:
+            standing = self.parts["a"].standings.current
+            assert standing is not None
+            return all(site.public_key for one in standing.secondaries for site in (one.site, *one.heirs))
+
+        await until(heard, f"{self.name} knows the public keys")
 
     async def drop_old_terms(self) -> None:
         """Rotate, and wait until the key manager has dropped every earlier term."""

@@ -1,0 +1,102 @@
+"""Replacing the root key, so that the keys a revoked secondary knew protect nothing that is written later.
+
+It is the last step of a rekey (`rekey.py`): one batch stores the seal of the new shares, the providers' wraps, and a
+keyring with a new data key under a new wrapping key (`storage/key_wrapping.py`). The new root key is never stored under
+the old one. The other nodes therefore seal themselves when they apply the batch, and the leader hands the key over.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+
+import structlog
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.replication.records import STANDING_KEY, Standing, decode
+from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal.key_sender import Result
+from holdfast.cluster.seal.providers.wraps import Renewal
+from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY
+from holdfast.cluster.seal.seal import SealManager
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.batch import Batch, Precondition, Put
+from holdfast.storage.feature_level import FeatureLevel, level_of
+from holdfast.storage.key_wrapping import public_key
+
+_log = structlog.stdlib.get_logger(__name__)
+
+
+class RootRotation:
+    """On the leader. renew_wraps: see `ProviderWraps.renewed`. unseal_members: gives the other nodes the root key."""
+
+    def __init__(
+        self,
+        consensus: Consensus,
+        seal: SealManager,
+        *,
+        renew_wraps: Callable[[bytes], Awaitable[Renewal]],
+        unseal_members: Callable[[], Awaitable[Sequence[Result]]],
+        runtime: Runtime,
+    ) -> None:
+        self._consensus = consensus
+        self._seal = seal
+        self._renew_wraps = renew_wraps
+        self._unseal_members = unseal_members
+        self._runtime = runtime
+
+    async def check(self) -> None:
+        """Raise FailedPrecondition if the root key cannot be rotated now."""
+        await self._recipients()
+
+    async def prepare(self, new_root_key: bytes) -> Batch:
+        """What must be committed together with the seal of `new_root_key`. This node stays unsealed when that is
+        applied. Raises as `check`, and FailedPrecondition if an unseal provider does not respond."""
+        renewal = await self._renew_wraps(new_root_key)
+        recipients, unchanged = await self._recipients()
+        await self._seal.refresh()
+        # No await from here on: the fence, the keyring and the root key belong together.
+        barrier, random_bytes = self._seal.barrier, self._runtime.random_bytes
+        assert barrier.fence is not None, "the keyring of an unsealed node is stored"
+        keyring = barrier.keyring.rotated(random_bytes, now_ms=self._runtime.now_ms(), revoke_batch_tokens=True)
+        try:
+            wrapped = self._seal.with_root_key(
+                lambda root_key: keyring.rewrap(root_key, new_root_key, recipients, random_bytes)
+            )
+        finally:
+            keyring.close()
+        self._seal.expect_root_key(new_root_key)
+        return Batch(
+            puts=(Put(KEYRING_KEY, wrapped), Put(PUBLIC_KEY, public_key(new_root_key)), *renewal.puts),
+            preconditions=(barrier.fence, unchanged, *renewal.preconditions),
+        )
+
+    async def finish(self) -> tuple[str, ...]:
+        """Unseal the other nodes, once the batch is committed. Returns the ids of those that stay sealed."""
+        sealed = tuple(result.node_id for result in await self._unseal_members() if not result.unsealed)
+        _log.warning("root_key_rotated", sealed_nodes=sealed)
+        return sealed
+
+    async def _recipients(self) -> tuple[list[bytes], Precondition]:
+        """The public keys of all secondaries, and the precondition that there are no others."""
+        seal, record = await self._consensus.get(SEAL_KEY), await self._consensus.get(STANDING_KEY)
+        level_of(None if seal is None else seal.value).require(FeatureLevel.V0_3, "Rotating the root key")
+        if record is None:
+            return [], Precondition(STANDING_KEY, 0)
+        standing = decode(record.value, Standing)
+        if standing.following is not None:
+            raise FailedPrecondition("a secondary cannot rotate the root key: rotate it at the primary")
+        sites = [site for secondary in standing.secondaries for site in (secondary.site, *secondary.heirs)]
+        shared = {public_key(key) for key in self._seal.barrier.keyring.linked_keys}
+        for site in sites:
+            name = site.name or site.cluster_id
+            if not site.public_key:
+                raise FailedPrecondition(
+                    f"the secondary {name} has not reported its public key, so it could not read the new keys: unseal"
+                    " it and let it reach its primary, or revoke it"
+                )
+            if site.public_key in shared:
+                raise FailedPrecondition(
+                    f"the secondary {name} was the first primary, so every cluster knows its root key: promote it and"
+                    " rotate the root key there, or revoke it"
+                )
+        return [site.public_key for site in sites], Precondition(STANDING_KEY, record.revision)

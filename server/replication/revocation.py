@@ -1,0 +1,41 @@
+"""Revoking a secondary. It knows the data keys, with which it could create batch tokens that the primary accepts. So
+the batch that removes it also rotates the data key and invalidates the batch tokens of all earlier keys."""
+
+from __future__ import annotations
+
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal import rotation
+from holdfast.cluster.seal.seal import SealManager
+from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.keyring import TERMS_MAX
+
+_STILL_ACCEPTED = "the revoked secondary can still create batch tokens that the other clusters accept, because "
+
+
+async def revoke_secondary(
+    name: str, replication: Replication, raft: RaftNode, seal: SealManager, runtime: Runtime
+) -> tuple[str, ...]:
+    """Revoke a secondary or its unused token. Returns warnings. Raises as `Secondaries.revoke`."""
+    await seal.refresh()
+    standing = replication.standings.current
+    if standing is None or all(secondary.id != name for secondary in standing.secondaries):
+        await replication.transitions.revoke(name)  # it never received a key
+        return ()
+    if standing.following is not None:
+        obstacle = "only the top primary changes keys: rotate the root key there"
+    elif raft.state.feature_level < FeatureLevel.V0_3:
+        obstacle = "this cluster is at feature level 1: raise the level, then rotate the root key"
+    elif len(seal.barrier.keyring.terms) >= TERMS_MAX:
+        obstacle = "the keyring is full: enable re-encryption, then rotate the root key"
+    else:
+        random_bytes, now_ms = runtime.random_bytes, runtime.now_ms()
+        batch = rotation.replacing_batch(
+            seal, lambda keyring: keyring.rotated(random_bytes, now_ms=now_ms, revoke_batch_tokens=True), random_bytes
+        )
+        await replication.transitions.revoke(name, batch)
+        await seal.refresh()
+        return ()
+    await replication.transitions.revoke(name)
+    return (_STILL_ACCEPTED + obstacle,)

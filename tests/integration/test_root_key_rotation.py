@@ -1,0 +1,101 @@
+"""A secondary is revoked and the root key rotated, on real nodes, with the commands of docs/keys.md."""
+
+from pathlib import Path
+
+import pyrage
+import pytest
+from support.command import Holdfast
+from support.running import Running, configured, eventually, running_cluster
+
+from holdfast.client import errors
+from holdfast.client.key_results import NewShares
+
+pytestmark = pytest.mark.slow
+
+PERFORMANCE = "sys/replication/performance"
+
+
+def write(running: Running, path: str, **data: object) -> dict:
+    with running.client() as client:
+        response = client.logical.write(path, data)
+        return response.auth or response.data
+
+
+def read_secret(running: Running, name: str, token: str = "") -> dict:
+    with running.client(token=token or running.token) as client:
+        return client.kv.get(name).data
+
+
+def follow(secondary: Running, primary: Running, name: str) -> None:
+    token = write(primary, f"{PERFORMANCE}/primary/secondary-token", id=name)["token"]
+    write(secondary, f"{PERFORMANCE}/secondary/enable", token=token)
+    eventually(lambda: read_secret(secondary, "before"), f"{name} serves")
+
+
+def create_batch_token(running: Running) -> str:
+    return write(running, "auth/token/create-orphan", type="batch", policies=["reader"])["client_token"]
+
+
+def rotate_root_key(running: Running) -> None:
+    with running.client(timeout_s=60) as client:
+        eventually(lambda: write(running, "sys/rekey/init", rotate_root_key=True), "all public keys are known")
+        client.keys.rekey_cancel()
+        Holdfast(running)("operator rekey -init -rotate-root-key -key-shares=1 -key-threshold=1")
+        nonce = client.keys.rekey_status().nonce
+        responses = (client.keys.rekey_update(share, nonce) for share in 3 * list(running.shares))
+        made = next(response for response in responses if isinstance(response, NewShares))
+        assert client.keys.rekey_verify(made.shares[0], made.verification_nonce)[1]
+    running.shares = made.shares
+
+
+@pytest.mark.timeout(300)
+def test_a_revoked_secondary_has_no_authority_and_the_others_survive_a_root_key_rotation(tmp_path: Path) -> None:
+    with running_cluster(3) as london, running_cluster(1) as rome, running_cluster(1) as oslo:
+        write(london, "secret/data/before", data={"a": "1"})
+        write(london, "sys/policies/acl/reader", policy='path "secret/*" { capabilities = ["read"] }')
+        service_token = write(london, "auth/token/create", policies=["reader"])["client_token"]
+        write(london, f"{PERFORMANCE}/primary/enable")
+        follow(rome, london, "rome")
+        follow(oslo, london, "oslo")
+        earlier = create_batch_token(oslo)
+        assert read_secret(london, "before", earlier) == {"a": "1"}
+        with london.client() as client:
+            client.snapshots.save(tmp_path / "before.hfsnap")
+
+        Holdfast(london)("operator replication revoke-secondary oslo")
+        for token in (earlier, create_batch_token(oslo)):
+            with pytest.raises(errors.Unauthenticated):
+                read_secret(london, "before", token)
+
+        rotate_root_key(london)
+        assert [london.seal_status(node).sealed for node in london.cluster.nodes] == [False] * 3
+        write(london, "secret/data/after", data={"a": "2"})
+        assert eventually(lambda: read_secret(rome, "after"), "rome follows") == {"a": "2"}
+        for token in (service_token, create_batch_token(rome)):
+            assert read_secret(london, "after", token) == {"a": "2"}
+
+        with london.client(timeout_s=60) as client:
+            assert not eventually(lambda: client.snapshots.restore(tmp_path / "before.hfsnap"), "restore").keys_replaced
+        assert eventually(lambda: read_secret(london, "before", service_token), "london serves") == {"a": "1"}
+        with pytest.raises(errors.Unauthenticated):
+            read_secret(london, "before", create_batch_token(oslo))
+
+        with oslo.client() as client:
+            token = write(london, f"{PERFORMANCE}/primary/secondary-token", id="oslo")["token"]
+            client.logical.write(f"{PERFORMANCE}/secondary/update-primary", {"token": token})
+        eventually(lambda: write(london, "secret/data/again", data={"a": "3"}), "london accepts writes")
+        assert eventually(lambda: read_secret(oslo, "again"), "oslo follows with a new token") == {"a": "3"}
+
+
+def test_an_unseal_provider_opens_the_rotated_root_key(tmp_path: Path) -> None:
+    identity = tmp_path / "identity"
+    identity.touch(mode=0o600)
+    identity.write_text(f"{pyrage.x25519.Identity.generate()}\n")
+    seal = {"on_quorum_return": "auto", "providers": {"dev": {"type": "age", "identity_file": str(identity)}}}
+    with running_cluster(1, configured(seal=seal)) as running:
+        with running.client() as client:
+            client.seal_providers.add("dev", type="age", priority=1, parameters={})
+        write(running, "secret/data/before", data={"a": "1"})
+        rotate_root_key(running)
+        running.kill_and_start()
+        assert eventually(lambda: read_secret(running, "before"), "the provider unseals the node") == {"a": "1"}

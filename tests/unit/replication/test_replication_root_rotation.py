@@ -1,0 +1,132 @@
+"""Revoking a secondary and rotating the root key, in clusters that replicate. Virtual time."""
+
+import asyncio
+
+import pytest
+from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.two_clusters import until
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication.records import Mode, Standing
+from holdfast.cluster.seal.records import KEYRING_KEY
+from holdfast.proto.errors import Corruption, FailedPrecondition
+from holdfast.server.replication.revocation import revoke_secondary
+from holdfast.storage.batch import Batch, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+from holdfast.storage.keyring import Keyring
+
+
+def standing(cluster: KeyedCluster) -> Standing:
+    found = cluster.parts["a"].standings.current
+    assert found is not None
+    return found
+
+
+async def revoke(primary: KeyedCluster, name: str) -> tuple[str, ...]:
+    return await revoke_secondary(name, primary.parts["a"], primary.raft, primary.seal, primary.runtime("a"))
+
+
+@virtual
+async def test_after_a_root_key_rotation_only_the_remaining_secondaries_can_open_the_keyring() -> None:
+    async with keyed_clusters("London", "Paris", "Rome", "Milan", "Oslo") as (london, paris, rome, milan, oslo):
+        await paris.follow(london)
+        await oslo.follow(london, Mode.PERFORMANCE)
+        await rome.follow(london, Mode.PERFORMANCE)
+        await milan.follow(rome)
+        await rome.put("local/token", b"of Rome")
+        assert await revoke(london, "Oslo") == ()
+        assert london.seal.barrier.keyring.oldest_token_term == london.terms[-1] == 2
+        await until(lambda: standing(london).secondaries[-1].heirs, "London knows Milan")
+        await london.hears_from_secondaries()
+        paris.seal.seal("it needs no key for this")
+        paris.disconnect(london)
+        before = london.raft.state.values([KEYRING_KEY])[0] or b""
+        for _ in range(2):
+            await london.rotate_root_key()
+        await london.rotate()
+        await london.restart()
+        await london.put("shared/later", b"secret")
+
+        known_at_oslo = (oslo.seal.with_root_key(bytes), *oslo.seal.barrier.keyring.linked_keys)
+        for record in (london.shared_keyring, london.raft.state.values([KEYRING_KEY])[0] or b""):
+            with pytest.raises(Corruption):
+                Keyring.unwrap(record, known_at_oslo[0], known=known_at_oslo)
+        assert london.seal.barrier.keyring.covers(london.seal.open_keyring(before)), "as for an earlier snapshot"
+
+        paris.reconnect(london)
+        for secondary, primary in ((paris, london), (rome, london), (milan, rome)):
+            await secondary.catch_up(primary)
+            await secondary.restart()
+            assert await secondary.get("shared/later") == b"secret"
+            assert secondary.seal.barrier.keyring.oldest_token_term == 4
+            await secondary.decrypt_everything()
+
+
+@virtual
+async def test_a_later_secondary_is_promoted_rotates_the_root_key_again_and_the_old_primary_follows() -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await london.rotate_root_key()
+        await paris.follow(london)
+        await london.hears_from_secondaries()
+        await london.rotate_root_key()
+        await paris.catch_up(london)
+        await paris.promote()
+        await london.catch_up(paris)
+        await asyncio.sleep(5)
+        await paris.rotate_root_key()
+        await paris.put("shared/x", b"of Paris")
+        await london.catch_up(paris)
+        for cluster in (london, paris):
+            await cluster.restart()
+            assert await cluster.get("shared/x") == b"of Paris"
+            await cluster.decrypt_everything()
+
+
+@virtual
+async def test_a_cluster_rejects_a_keyring_that_it_cannot_open_until_it_is_given_a_new_token() -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await paris.follow(london)
+        await london.hears_from_secondaries()
+        paris.disconnect(london)
+        await london.rotate_root_key()
+        await london.put("cluster/own", b"of London")
+        await paris.promote()
+        await paris.put("shared/x", b"of Paris")
+        paris.reconnect(london)
+        await until(lambda: "update-primary" in london.parts["a"].receiver.progress.trouble, "London says why")
+        await london.restart()
+        await london.decrypt_everything()
+        await revoke(paris, standing(paris).secondaries[0].id)
+        await london.follow(paris)
+        await london.restart()
+        assert [await london.get(path) for path in ("shared/x", "cluster/own")] == [b"of Paris", b"of London"]
+
+
+@virtual
+async def test_the_root_key_is_not_rotated_where_that_would_lock_out_a_secondary_or_protect_nothing() -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await paris.follow(london)
+        with pytest.raises(FailedPrecondition, match="Paris has not reported its public key"):
+            await london.rotate_root_key()
+        with pytest.raises(FailedPrecondition, match="rotate it at the primary"):
+            await paris.rotate_root_key()
+        await london.hears_from_secondaries()
+        await paris.promote()
+        await london.catch_up(paris)
+        await paris.hears_from_secondaries()
+        with pytest.raises(FailedPrecondition, match="London was the first primary"):
+            await paris.rotate_root_key()
+
+
+@virtual
+async def test_at_feature_level_1_a_revocation_warns_and_writes_no_new_format() -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        seal = with_level(london.raft.state.values([SEAL_KEY])[0] or b"", FeatureLevel.V0_2)
+        await london.raft.propose(Batch(puts=(Put(SEAL_KEY, seal),)), timeout_s=10)
+        await paris.follow(london)
+        before = london.shared_keyring
+        [warning] = await revoke(london, "Paris")
+        assert "feature level 1" in warning
+        assert (standing(london).secondaries, london.shared_keyring) == ((), before)
+        with pytest.raises(FailedPrecondition, match="needs feature level 2"):
+            await london.rotate_root_key()
