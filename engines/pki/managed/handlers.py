@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView, private_keys, version_ids
 from holdfast.core.plugin.hsm import Hsm
-from holdfast.core.plugin.names import names_in
+from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.recovery_rules import rules
 from holdfast.engines.pki import forms, keys
 from holdfast.engines.pki.managed import hsm_keys, store
@@ -153,7 +153,7 @@ async def listed(ctx: HandlerContext, view: StorageView) -> Response:
     """The certificates, each with its newest version. deleted: those that can be brought back."""
     names, warnings = await names_in(ctx, view, store.FOLDER)
     info, held = {}, await rules(view)
-    for name in names:
+    async for name in paced(names):
         managed = await store.find(view, name)
         if managed is not None and managed.versions and (managed.deleted is not None) is ctx.data["deleted"]:
             info[name] = shown(name, managed, managed.latest, held)

@@ -8,7 +8,7 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.forms import Objects
-from holdfast.core.plugin.names import names_in
+from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.managed.certifying import check_allowed
@@ -46,7 +46,7 @@ async def delete_contacts(ctx: HandlerContext, view: StorageView) -> Response:
 async def issuers(ctx: HandlerContext, view: StorageView) -> Response:
     """The names that policies may have for issuers."""
     names, warnings = await names_in(ctx, view, _ISSUERS)
-    found = {name: await records.find(view, f"{_ISSUERS}/{name}", NamedIssuer) for name in names}
+    found = {name: await records.find(view, f"{_ISSUERS}/{name}", NamedIssuer) async for name in paced(names)}
     info = {name: _shown(name, one) for name, one in found.items() if one is not None}
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 

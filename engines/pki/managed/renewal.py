@@ -7,6 +7,7 @@ import structlog
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
 from holdfast.core.plugin.hsm import Hsm
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki.managed import hsm_keys, store
 from holdfast.engines.pki.managed.certifying import certified, new_key
@@ -21,7 +22,7 @@ async def piece(hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, v
     `planned` `hsm_keys.renewed`."""
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
     for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
-        for name in await view.list(f"{store.DUE}/{hour}"):
+        async for name in scan(view, f"{store.DUE}/{hour}"):
             managed = await store.find(view, name)
             if managed is None or managed.due is None or managed.due > context.now:
                 continue
