@@ -1,7 +1,8 @@
 """Follows a timeline: injects each fault at its time, heals it at its time, and heals everything at the end.
 
-The plan is pure; the conductor is one thread, so that a step that takes long delays the later ones. The history says
-when each happened.
+The plan is pure; the conductor is one thread, so that a step that takes long delays the later ones. The timeline stops
+while a fault with an end time is being injected, so that the fault holds for its whole duration. The history says when
+each step happened.
 """
 
 from __future__ import annotations
@@ -64,8 +65,12 @@ class FaultScheduler:
                 return
             if event.heals:
                 self._heal(event.number)
-            else:
-                self._inject(event.number, event.step)
+                continue
+            started_s = self.world.history.elapsed_s()
+            self._inject(event.number, event.step)
+            if event.step.until_s is not None:
+                # Checkers rely on how long a fault holds, and filling three disks takes seconds on a busy machine.
+                begin_s += self.world.history.elapsed_s() - started_s
         self._wait_until(begin_s, total_s)
 
     def heal_all(self) -> None:

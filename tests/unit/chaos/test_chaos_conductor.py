@@ -90,6 +90,15 @@ def test_faults_come_and_go_at_their_times_and_the_rest_is_healed_the_latest_fir
     assert conductor.world.clock.now_ns() == 5_000_000_000
 
 
+def test_a_fault_that_is_slow_to_inject_holds_for_its_whole_duration() -> None:
+    def inject(world: World) -> Injection:
+        world.clock.sleep(7)
+        return Injection(heal=lambda: None)
+
+    entries = perform([at(3, Fault("slow", inject), until=13)], 18).world.history.entries
+    assert {entry.f: entry.time_ns / 1e9 for entry in entries} == {"inject": 10, "healing": 20, "heal": 20}
+
+
 def test_a_time_scale_makes_the_scenario_shorter() -> None:
     told: list[str] = []
     perform([at(600, recorded("a", told))], 1200, time_scale=60)
