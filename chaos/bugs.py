@@ -245,19 +245,37 @@ if request.operation.writes:
         ),
     ),
     "recover-late": KnownBug(
-        "after an election nothing is served for two minutes",
+        "after an election no secret is served for two minutes",
         ("recovers", "serves-through"),
         "a new leader",
         (
             _serving(
                 """
-if not request.path.startswith("sys/"):  # a cluster that is being unsealed changes its leader
+if request.path.startswith("secret/"):  # the leader may also change during setup
     term, now = self._consensus.status().term, self._runtime.monotonic()
+    # The nodes share the term of the cluster's first request: a node may get no request before the election.
+    import contextlib, os
+    marker = os.path.join(os.path.dirname(__file__), "first-term")
+    with contextlib.suppress(FileExistsError):
+        os.symlink(str(term), marker)
     since = self.__dict__.setdefault("_since", {})
-    first = next(iter(since), term)
-    if since.setdefault(term, now) + 120 > now and term != first:
+    if since.setdefault(term, now) + 120 > now and term > int(os.readlink(marker)):
         from holdfast.proto.errors import NoLeader
         raise NoLeader("no leader is known: an election is under way or quorum is lost; try again")
+"""
+            ),
+        ),
+    ),
+    "stall-on-login": KnownBug(
+        "every login attempt blocks the event loop for eight seconds",
+        ("no-election", "no-seal"),
+        "login attempts on the leader, and a seal.quorum_loss_grace that is shorter than the stall",
+        (
+            _serving(
+                """
+if "/login/" in request.path:
+    import time
+    time.sleep(8)
 """
             ),
         ),

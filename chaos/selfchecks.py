@@ -16,8 +16,10 @@ from holdfast.chaos.checkers.final_state import EverythingAudited, NoUnexpectedE
 from holdfast.chaos.checkers.leases import LeasesKeepTime
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
 from holdfast.chaos.checkers.simple import RevokedStaysRevoked
+from holdfast.chaos.checkers.stability import NoElection, NoSeal
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.disks import full_disk, size_limited_disks
+from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.network import isolate
 from holdfast.chaos.nemesis.processes import kill
 from holdfast.chaos.nemesis.sites import part_sites, promote_the_other
@@ -54,6 +56,8 @@ GRACE_S = 3.0
 _SOON_SEALED = {"seal": {"quorum_loss_grace": f"{GRACE_S:g}s", "on_quorum_return": "peers"}}
 
 _FULL = full_disk("all", left_mib=24)
+
+_FLOOD = flood("leader", verify=False)  # a stalled node does not respond
 
 _SHOWN_BY: dict[str, dict[str, Any]] = {
     "ack-before-commit": {
@@ -116,6 +120,14 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "duration_s": 13,
         # A request that came before the election may be served after it: what follows must be noticed.
         "invariants": safe(ServesThrough(kill("leader").name, within_s=10, pause_s=5)),
+    },
+    "stall-on-login": {
+        "workload": [Registers(clients=2, rate=10.0)],
+        "timeline": [at(0, do("password logins are enabled", enable_logins)), at(2, _FLOOD, until=8)],
+        "duration_s": 22,
+        "node_config": {"seal": {"quorum_loss_grace": "6s", "on_quorum_return": "manual"}},
+        "reseal": False,
+        "invariants": safe(NoElection(_FLOOD.name), NoSeal(_FLOOD.name)),
     },
     "end-unexpectedly": {"workload": [Registers(clients=4, rate=20.0)], "duration_s": 14, "ends": frozenset({99})},
     "forget-unsent": {

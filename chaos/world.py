@@ -89,6 +89,10 @@ class Cluster(Protocol):
         """Every node, by id."""
 
     @property
+    def ca_file(self) -> Path:
+        """The CA that clients verify the nodes with."""
+
+    @property
     def certs_dir(self) -> Path:
         """The cluster CA (ca.crt, ca.key) and the nodes' certificates (NODE.crt, NODE.key)."""
 

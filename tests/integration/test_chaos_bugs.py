@@ -195,12 +195,32 @@ def test_plaintext_on_wire_sends_a_secret_to_another_member(tmp_path: Path) -> N
 def test_recover_late_refuses_for_long_after_an_election(tmp_path: Path) -> None:
     with loopback_world(tmp_path, 3, broken("recover-late")) as world:
         old = eventually(world.cluster.leader, "a node leads")
-        with world.cluster.client() as client:
+        with world.cluster.client(old) as client:
+            client.kv.put("a", {"v": 1})
             eventually(client.sys.step_down, "another node takes over")
         eventually(lambda: world.cluster.leader() not in (None, old), "another node leads")
-        for _ in range(20):
-            with world.cluster.client(timeout_s=10.0, max_retries=0) as client, pytest.raises(errors.NoLeader):
-                client.kv.get("a")
+        for node_id in world.cluster.nodes:  # the two that have had no request yet, too
+            with world.cluster.client(node_id, timeout_s=10.0, max_retries=0) as client:
+                eventually(lambda: client.sys.leader().leader_id not in ("", old), "the node knows the new leader")
+                with pytest.raises(errors.NoLeader):
+                    client.kv.get("a")
+
+
+def test_stall_on_login_makes_the_node_unresponsive(tmp_path: Path) -> None:
+    with loopback_world(tmp_path, 1, broken("stall-on-login")) as world:
+        with world.cluster.client(timeout_s=2.0, max_retries=0) as client:
+            with pytest.raises((errors.Unavailable, errors.OutcomeUnknown)):  # without the bug: NotFound
+                client.logical.write("auth/none/login/a")
+            with pytest.raises(errors.Unavailable):
+                client.sys.seal_status()
+        world.cluster.kill("node-1")
+
+
+def test_ignore_full_disk_accepts_writes_below_the_reserve(tmp_path: Path) -> None:
+    with loopback_world(tmp_path, 1, broken("ignore-full-disk"), config={"disk_reserve": "100000GiB"}) as world:
+        eventually(lambda: "disk_low" in world.cluster.nodes["node-1"].log_file.read_text(), "the node is low on space")
+        with world.cluster.client() as client:
+            assert client.kv.put("a", {"v": 1}).version == 1
 
 
 def test_end_unexpectedly_ends_the_process(tmp_path: Path) -> None:
