@@ -2,7 +2,8 @@
 
 Python cannot wipe an object. When the node seals itself, what referred to keys is dropped first; then the blocks that
 were freed are handed out again, filled with zeros, and freed again. That reaches what the allocators keep for reuse at
-that moment, on the event loop's thread, which is where keys live. It costs some 150 ms.
+that moment, on the event loop's thread, which is where keys live. It costs some 150 ms, and several times as much
+under load. The later passes may find the node serving again, so they yield to the event loop between steps.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import gc
 import os
 import resource
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
@@ -25,7 +27,11 @@ MemoryLock = Literal["auto", "on", "off"]
 _MCL_CURRENT, _MCL_FUTURE, _MCL_ONFAULT = 1, 2, 4  # sys/mman.h
 _CAP_IPC_LOCK = 1 << 14  # linux/capability.h
 
-OVERWRITE_DELAYS_S = (0.0, 2.0, 10.0, 30.0)
+OVERWRITE_DELAYS_S = (2.0, 10.0, 30.0)
+"""When the passes after the first one begin."""
+
+STEP_PAUSE_S = 0.001
+LARGE_STEP_BLOCKS = 8192
 
 SMALL_BYTES_MAX = 512
 """Python's own allocator serves objects up to this size, in classes of 16 bytes; malloc the rest."""
@@ -102,23 +108,42 @@ def swap_is_on() -> bool:
 def overwrite_freed_memory_soon() -> None:
     """Once what runs now has returned, when the requests that were under way have failed, and when threads have ended
     what they did with a provider's keys."""
+    loop = asyncio.get_running_loop()
+    loop.call_soon(overwrite_freed_memory)
     for delay_s in OVERWRITE_DELAYS_S:
-        asyncio.get_running_loop().call_later(delay_s, overwrite_freed_memory)
+        loop.call_later(delay_s, _run_in_steps, _overwrite_steps())
+
+
+def _run_in_steps(steps: Iterator[None]) -> None:
+    for _ in steps:
+        asyncio.get_running_loop().call_later(STEP_PAUSE_S, _run_in_steps, steps)
+        return
 
 
 def overwrite_freed_memory() -> None:
     """See the module. To be called when nothing refers to the keys any more."""
+    for _ in _overwrite_steps():
+        pass
+
+
+def _overwrite_steps() -> Iterator[None]:
     gc.collect()  # what finished requests left in reference cycles may hold keys' neighbours: values, tokens
     overhead = sys.getsizeof(b"")
     for size in range(overhead + 1, SMALL_BYTES_MAX + 1, 16):
+        yield
         taken = [bytes(size - overhead) for _ in range(KEY_BLOCKS if size <= KEY_SIZE_MAX else SMALL_BLOCKS)]
         del taken
     if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "mallinfo2"):
         _overwrite_cached_blocks(libc)
         # The smallest block that Python asks malloc for fits into every larger one that is free.
-        free_bytes = min(_free_bytes(libc), LARGE_BYTES_MAX)
-        held = [bytes(SMALL_BYTES_MAX) for _ in range(free_bytes // SMALL_BYTES_MAX)]
-        del held
+        blocks = min(_free_bytes(libc), LARGE_BYTES_MAX) // SMALL_BYTES_MAX
+        held = []
+        for first in range(0, blocks, LARGE_STEP_BLOCKS):
+            yield
+            held.append([bytes(SMALL_BYTES_MAX) for _ in range(min(LARGE_STEP_BLOCKS, blocks - first))])
+        while held:
+            held.pop()
+            yield
         libc.malloc_trim(0)  # gives whole free pages back: the kernel hands them out zeroed
 
 

@@ -1,14 +1,17 @@
 """Memory that is locked, and freed memory that is overwritten; each in a process of its own."""
 
+import asyncio
 import hashlib
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from support.process_memory import find
 
+from holdfast.server import memory
 from holdfast.server.memory import has_lock_capability, swap_is_on
 
 PREPARE = "import sys, resource\nfrom holdfast.server.memory import lock_memory, overwrite_freed_memory\n"
@@ -70,3 +73,23 @@ def test_freed_objects_are_overwritten(size: int) -> None:
         assert process.stdout.readline() == "overwritten\n"
         assert not find(process.pid, needle)["secret"]
         process.stdin.write("\n")
+
+
+async def test_a_later_pass_lets_the_event_loop_run_between_its_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    steps, done, iterations = memory._overwrite_steps, asyncio.Event(), 0
+    seen: list[int] = []
+
+    def watched() -> Iterator[None]:
+        for _ in steps():
+            seen.append(iterations)
+            yield
+        done.set()
+
+    monkeypatch.setattr(memory, "OVERWRITE_DELAYS_S", (0.0,))
+    monkeypatch.setattr(memory, "overwrite_freed_memory", lambda: None)
+    monkeypatch.setattr(memory, "_overwrite_steps", watched)
+    memory.overwrite_freed_memory_soon()
+    while not done.is_set():
+        iterations += 1
+        await asyncio.sleep(0)
+    assert len(set(seen)) == len(seen) > 20
