@@ -7,6 +7,7 @@ import itertools
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from holdfast.proto.v1 import kv_pb2
@@ -22,7 +23,8 @@ _FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 @dataclass(frozen=True)
 class ExpensiveRequest:
-    """method: of HTTP, or "gRPC" for a unary call whose message is `body`."""
+    """method: of HTTP, or "gRPC" for a unary call whose message is `body`. prepare: runs before each measurement,
+    so that no round profits from what an earlier one left in a cache."""
 
     name: str
     method: str
@@ -30,6 +32,7 @@ class ExpensiveRequest:
     body: bytes = field(default=b"", repr=False)
     token: str = field(default="", repr=False)
     headers: Mapping[str, str] = field(default_factory=dict)
+    prepare: Callable[[], object] = lambda: None
 
 
 def _fill(head: bytes, items: Iterable[bytes], tail: bytes, size: int) -> bytes:
@@ -46,7 +49,7 @@ def _secrets() -> Mapping[str, bytes]:
     """Bodies that write a secret of 1 MiB, by what it holds."""
 
     def array(items: Iterable[bytes]) -> bytes:
-        return _fill(b'{"data":{"a":[', items, b"]}}", MIB)
+        return _fill(b'{"data":{"a":[', items, b"]}}", MIB - 16)  # with room for a patch
 
     return {
         "text": array([b'"%b"' % (b"x" * (MIB - 100))]),
@@ -93,13 +96,16 @@ def authenticated_requests(
     write("sys/auth/userpass", {"type": "userpass"})
     for engine in ("transit", "database"):
         write(f"sys/mounts/{engine}", {"type": engine})
-    for number, (kind, body) in enumerate(_secrets().items()):
-        write(f"secret/data/stalls{number}", body)
+    for kind, body in _secrets().items():
+        store = partial(write, _SECRET.removeprefix("/v1/"), body)
         yield ExpensiveRequest(f"Vault: write 1 MiB of {kind}", "POST", _SECRET, body, token)
-        yield ExpensiveRequest(f"Vault: read 1 MiB of {kind}", "GET", f"{_SECRET}{number}", b"", token)
+        yield ExpensiveRequest(f"Vault: read 1 MiB of {kind}", "GET", _SECRET, b"", token, prepare=store)
     write("sys/mounts/unversioned", {"type": "kv"})
     write("unversioned/stalls", _secrets()["spelled numbers"])
     yield ExpensiveRequest("Vault: read 1 MiB of spelled numbers, kv 1", "GET", "/v1/unversioned/stalls", b"", token)
+    store = partial(write, _SECRET.removeprefix("/v1/"), _secrets()["nested arrays"])
+    patch = b'{"data":{"b":1}}'
+    yield ExpensiveRequest("Vault: patch 1 MiB of nested arrays", "PATCH", _SECRET, patch, token, prepare=store)
     put = kv_pb2.PutRequest(path="stalls", data=_secrets()["numbers"]).SerializeToString()
     yield ExpensiveRequest("gRPC: write 1 MiB of numbers", "gRPC", f"{_KV}/Put", put, token)
 

@@ -98,6 +98,7 @@ def _measure(cluster: LocalCluster, request: ExpensiveRequest, rounds: int) -> S
     statuses: set[str] = set()
 
     def measure_at(node: LocalNode) -> float:
+        request.prepare()
         with _probing(cluster, [leader] if node is leader else [leader, node]) as longest_ms:
             statuses.add(_send(cluster, node, request)[0])
         return longest_ms()
