@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -11,8 +10,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from holdfast.auth import ldap_account
-from holdfast.core.plugin.directory import Place
+from holdfast.core.plugin.directory import Place, open_connection
 from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.tls import describe_failure
 
 GROUPS_MAX = 1000
 
@@ -129,24 +129,23 @@ def _somewhere(directory: Directory, name: str, password: str | None, *, alias_o
             raise Unavailable(
                 "the directory does not take binddn with bindpass: write the configuration anew"
             ) from None
-        except (exceptions.LDAPException, OSError, ssl.SSLError) as error:
-            reason = type(error).__name__
+        except (exceptions.LDAPException, OSError) as error:
+            reason = describe_failure(error)
     raise Unavailable(f"the directory cannot be asked: {reason}")
 
 
 def _asked(
     ldap3: Any, directory: Directory, url: str, name: str, password: str | None, *, alias_only: bool
 ) -> Person | None:
-    tls = ldap3.Tls(validate=ssl.CERT_REQUIRED, ca_certs_data=directory.certificate or None)
     waits_s = min(directory.request_timeout or WAITS_S, WAITS_S)
-    server = ldap3.Server(url, tls=tls, get_info=ldap3.NONE, connect_timeout=waits_s)
+    server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=waits_s)
     options = {
         "receive_timeout": waits_s, "raise_exceptions": True, "read_only": True,
         "auto_referrals": False, "auto_range": False, "check_names": False,
     }  # fmt: skip
     first = ldap3.Connection(server, **options)
     try:
-        _open(first, directory)
+        open_connection(first, directory)
         entry = None
         if directory.searches:
             _search_as(ldap3, first, directory)
@@ -193,12 +192,6 @@ def _search_as(ldap3: Any, connection: Any, directory: Directory) -> None:
         connection.rebind(user=directory.binddn or None, password=directory.bindpass or None, authentication=who)
     except ldap3.core.exceptions.LDAPInvalidCredentialsResult:
         raise _Refused from None
-
-
-def _open(connection: Any, directory: Directory) -> None:
-    connection.open()
-    if directory.starttls and not connection.server.ssl:
-        connection.start_tls()
 
 
 def _search(connection: Any, base: str, search_filter: str, scope: Any, attributes: Sequence[str]) -> list[_Entry]:

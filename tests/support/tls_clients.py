@@ -131,7 +131,7 @@ def _s3(port: int, ca: Path) -> None:
 
 CLIENTS: dict[str, Callable[[int, Path], None]] = {
     client.__name__.removeprefix("_"): client
-    for client in (_engine, _auth_method, _ldap_start_tls, _audit_device, _transit_seal, _azure_seal, _s3)
+    for client in (_engine, _auth_method, _ldaps_login, _ldap_start_tls, _audit_device, _transit_seal, _azure_seal, _s3)
 }
 
 _OTHER_REASONS = {
