@@ -36,7 +36,8 @@ $(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
 $(VENV)/.dev: requirements/build.txt requirements/dev.txt pyproject.toml
 	@echo "installing Holdfast and the development tools into $(VENV) (a few minutes the first time)"
 	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the name of release 0.1.0
-	@EDITABLE=1 $(INSTALL) $(VENV) dev . $(NODE_EXTRAS),chaos,bench,dev
+	@EDITABLE=1 PIP_COMPILE=false $(INSTALL) $(VENV) dev . $(NODE_EXTRAS),chaos,bench,dev
+	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true # on all cores, unlike pip
 	@touch $(VENV)/.run $@ # dev.txt contains run.txt
 
 $(VENV)/protoc/.installed: requirements/proto.txt

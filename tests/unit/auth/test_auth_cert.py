@@ -310,6 +310,7 @@ def ocsp_answers(authority: Authority, folder: Path, *, good: Sequence[Held], re
     return answer
 
 
+@pytest.mark.requires("openssl")
 async def test_an_ocsp_server_is_asked_and_its_silence_refuses_by_choice(tmp_path: Path) -> None:
     authority = Authority()
     held, lost, unknown = (authority.issue() for _ in range(3))
