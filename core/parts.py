@@ -66,7 +66,7 @@ from holdfast.storage.cache import RecordCache
 T = TypeVar("T")
 
 LEADER_WAIT_S = 10.0
-"""How long a read waits for a leader at most: elections take a second, and who has more time asks again. Its client
+"""How long a read waits for a leader at most: a failover takes a few seconds, and the client can retry. The client
 would otherwise give up first, and never learn what it waited for."""
 
 

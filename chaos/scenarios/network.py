@@ -74,6 +74,7 @@ SCENARIOS = [
         nodes=5,
         timeline=[at(2, flapping("follower"), until=12), at(14, flapping("leader"), until=24)],
         duration_s=27,
+        node_config={"raft": {"election_timeout": 0.3}},  # so that these short outages cause elections
     ),
     # Two halves that overlap in one node: there is one leader at most, and writes go on or stop, and nothing else.
     Scenario(
@@ -103,7 +104,7 @@ SCENARIOS = [
         ],
         duration_s=35,
         dns=True,
-        node_config={"seal": {"quorum_loss_grace": "20s"}},
+        node_config={"seal": {"quorum_loss_grace": "20s"}, "raft": {"election_timeout": 0.3}},
         invariants=safe(within_s=15),
     ),
     Scenario(
