@@ -13,7 +13,7 @@ from typing import Any
 
 import holdfast
 from holdfast.core.identity import identity_prefix, policies_of
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
+from holdfast.core.mounts import MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.paths import Pattern
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
@@ -141,7 +141,7 @@ class Introspection:
         those that everybody may see."""
         assert isinstance(view, Transaction)
         scope = scope or ctx.scope
-        table = MountTable.decode(await view.get(scope.shared(MOUNTS_NAME)))
+        table = await mount_table(view, scope)
         mounts = sorted(self._mounted(table, scope), key=lambda mount: mount.path)
         caller = ctx.caller
         if ROOT_POLICY in caller.policies:

@@ -122,8 +122,18 @@ class MountTable:
 
 async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
     """The mounts of a namespace as of a transaction: a mount cannot be removed under a write in flight. Raises
-    Corruption when the namespace has no table."""
-    return await txn.parsed(scope.shared(MOUNTS_NAME), MountTable.decode)
+    Corruption when the root namespace has no table, and NotFound when another namespace has none."""
+    return await txn.parsed(scope.shared(MOUNTS_NAME), MountTable.decode if scope.is_root else _decode_if_replicated)
+
+
+def _decode_if_replicated(record: bytes | None) -> MountTable:
+    if record is None:
+        raise NotFound(
+            "this cluster has no data for the namespace, because a replication filter excluded it: send the request to"
+            " a cluster that has it, or after a promotion run `holdfast operator replication unsent apply` there",
+            details=NO_ROUTE,
+        )
+    return MountTable.decode(record)
 
 
 def new_mount(

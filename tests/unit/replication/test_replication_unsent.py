@@ -204,6 +204,10 @@ async def test_filtered_mounts_and_namespaces_are_found_and_restored() -> None:
     await sites.promote(without=tuple(hidden))
     assert sites.gaps.paths == ("payments/", "team/")
     assert "payments/, team/" in sites.gaps.warning()
+    with pytest.raises(NotFound, match="filter excluded it"):  # not Corruption, which stops the node
+        await get(paris, "team/kv/x")
+    with pytest.raises(NotFound, match="filter excluded it"):
+        await paris.ask("read", "sys/internal/ui/mounts/team/kv/x")
 
     assert not (await sites.unsent.apply()).skipped
     assert [await get(paris, "payments/card", version=number) for number in (1, 2, 3)] == large
