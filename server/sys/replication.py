@@ -66,7 +66,7 @@ _TOKEN = {
 _PRIMARY = {"primary_api_addr": Text("Where its API is, if not where the token says.", default="")}
 _UPDATE = _PRIMARY | {
     "token": Text(
-        "The line that the primary printed. Empty: follow nobody.", required=True, secret=True, bytes_max=32_768
+        "The line that the primary printed. Empty: follow nobody.", default=None, secret=True, bytes_max=32_768
     )
 }
 _ENABLE = _PRIMARY | {
@@ -397,6 +397,10 @@ class ReplicationPaths:
         mode = await self._check_operation(ctx)
         if not self._replication.standings.secondary:
             raise FailedPrecondition("this cluster is no secondary: enable that first")
+        if ctx.data["token"] is None:
+            raise InvalidArgument(
+                "token is missing: send a secondary token, or an empty one to follow nobody", field="token"
+            )
         if not ctx.data["token"].strip():
             return self._changed("alone", await self._replication.transitions.forget_primary(mode), mode)
         return await self._take(ctx, secondary_token.decode(ctx.data["token"]), mode)

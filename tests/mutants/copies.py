@@ -23,6 +23,11 @@ def performance(name: str) -> str:
     return f"tests/unit/replication/test_replication_performance.py::test_{name}"
 
 
+def promotion(name: str) -> str:
+    """A scenario in which a promotion could destroy data."""
+    return f"tests/unit/replication/test_replication_promotion.py::test_{name}"
+
+
 def source(file: str) -> str:
     return f"cluster/replication/{file}.py"
 
@@ -153,5 +158,45 @@ MUTANTS = (
         "        if proven and",
         "        if False and",
         (performance("a_secondary_that_gets_less_cannot_ask_as_one_that_gets_all"),),
+    ),
+    Mutant(
+        "filtered_data_is_not_retained",
+        "promoting a filtered secondary deletes the excluded data from every cluster",
+        source("unsent"),
+        " or not received.has(key):",
+        ":",
+        (promotion("filtered_data_survives_on_the_old_primary_its_dr_secondary_and_a_sibling"),),
+    ),
+    Mutant(
+        "dr_secondary_copies_before_retaining",
+        "a DR secondary loses the data that its primary's successor never had",
+        source("copying"),
+        "standing.shared_epochs[-1].id if",
+        '"" if',
+        (promotion("a_dr_secondary_retains_filtered_data_even_if_it_could_copy_before_its_next_report"),),
+    ),
+    Mutant(
+        "revoked_secondary_supersedes",
+        "a revoked secondary that is promoted for a drill stops the primary",
+        source("replication"),
+        "        self._check_known(caller, message.site)\n",
+        "",
+        (promotion("a_revoked_secondary_with_a_trusted_ca_supersedes_neither_the_primary_nor_a_sibling"),),
+    ),
+    Mutant(
+        "stalled_copy_is_not_rolled_back",
+        "a performance secondary that loses its primary during a copy never serves again",
+        source("receiver"),
+        "                await self._roll_back_if_stalled()\n",
+        "                pass\n",
+        (promotion("a_performance_secondary_that_loses_its_primary_during_a_copy_serves_again_and_resumes_later"),),
+    ),
+    Mutant(
+        "deletion_journal_is_pruned_early",
+        "a deletion that one secondary lacks is forgotten",
+        source("source"),
+        "return min(revisions,",
+        "return max(revisions,",
+        (promotion("the_deletion_journal_is_pruned_when_all_secondaries_have_the_deletion_and_has_a_size_limit"),),
     ),
 )
