@@ -225,14 +225,17 @@ class Replication:
 
     async def _reported(self, reported: wire.Reported) -> None:
         """A secondary's leader heard from its primary."""
-        self._siblings_reached = reported.replicated
         await self.transitions.primary_says(reported)
+        self._siblings_reached = reported.replicated  # only now, because `primary_says` may retain journaled deletions
 
     async def _tend_journal(self) -> float:
-        received = self._siblings_reached if self.standings.secondary else self._raft.state.last_revision
-        return await self._deletions.step(
-            own_replicated=self.source.replicated_revision(), received_replicated=received
-        )
+        following = self.standings.following
+        if following is not None and following.primary is None:
+            own = received = 0  # superseded, or waiting for a primary: the journal has yet to be retained
+        else:
+            own = self.source.replicated_revision()
+            received = own if following is None else self._siblings_reached
+        return await self._deletions.step(own_replicated=own, received_replicated=received)
 
     # Epochs
 

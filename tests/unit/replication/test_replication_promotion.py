@@ -268,3 +268,19 @@ async def test_the_deletion_journal_is_pruned_when_all_secondaries_have_the_dele
             await until(lambda: journaled(a) == {secret_key("z")}, "the oldest records are dropped")
         a.world.cut = set()
         await until(lambda: not journaled(a) and not journaled(c), "the journals are pruned")
+
+
+@virtual
+async def test_a_superseded_primary_does_not_prune_the_deletion_journal_before_it_has_retained_it() -> None:
+    async with clusters("A", "B") as (a, b):
+        await a.write("x", b"1")
+        await copy(b, a)
+        a.world.cut = {frozenset("AB")}
+        await asyncio.sleep(2)
+        await delete(a, "x")
+        standing = await (await b.leading()).transitions.promote(force=False)
+        old = await a.leading()
+        async with old.transitions._promotion:  # delays the retention
+            await old.transitions.superseded(b.parts["a"].site(), standing.epochs, "A")
+            await asyncio.sleep(3 * deletions.PRUNE_EVERY_S)
+        await until(lambda: retained(a) == {secret_key("x"): None}, "the deletion is retained")
