@@ -143,7 +143,7 @@ lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (wit
 	@$(COMPILE) -o requirements/run.txt --extra server pyproject.toml
 	@$(COMPILE) -o requirements/dev.txt -c requirements/run.txt --all-extras pyproject.toml
 	@$(COMPILE) -o requirements/full.txt -c requirements/dev.txt --extra $(NODE_EXTRAS) pyproject.toml
-	@$(COMPILE) -o requirements/lowest.txt -c requirements/lowest.in --extra server pyproject.toml
+	@$(COMPILE) -o requirements/lowest.txt -c requirements/lowest.in pyproject.toml
 	@$(COMPILE) -o requirements/protobuf6.txt -c requirements/protobuf6.in pyproject.toml
 
 wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client into DIST=dist

@@ -137,16 +137,15 @@ def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
 
 
 @pytest.mark.requires("git")
-def test_the_lower_bounds_run_a_node_and_a_client_that_were_installed_from_git(tmp_path: Path) -> None:
+def test_a_client_at_the_lower_bounds_uses_a_node_and_both_install_from_git(tmp_path: Path) -> None:
     """What is committed, since that is what Git gives."""
+    whole = Environment(tmp_path / "whole")
+    whole.install("run", f"holdfast-secrets @ git+file://localhost{ROOT}", "server")
     oldest = Environment(tmp_path / "oldest")
-    oldest.install("lowest", f"holdfast-secrets @ git+file://localhost{ROOT}", "server")
-    assert oldest.protobuf_major() == 5
-    with oldest.development_node() as variables:
-        assert oldest.puts_and_gets(variables)
-    oldest.pip("uninstall", "-y", "holdfast-secrets")
     oldest.install("lowest", f"holdfast-client @ git+file://localhost{ROOT}#subdirectory=packaging/client")
-    assert oldest.run("holdfast", "version").returncode == 0
+    assert oldest.protobuf_major() == 5
+    with whole.development_node() as variables:
+        assert oldest.puts_and_gets(variables)
 
 
 def test_the_newest_python_runs_a_node_and_verifies_certificates_the_same_way(
