@@ -25,7 +25,7 @@ from pathlib import Path
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
-from holdfast.core.plugin.sizes import size
+from holdfast.core.plugin.helpers.sizes import size
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 LINE_BYTES_MAX = 16 * 1024 * 1024

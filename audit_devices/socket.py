@@ -12,10 +12,10 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 
 from holdfast.audit_devices.delivery import Sender, Streams
+from holdfast.common.durations import parse_seconds
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
-from holdfast.proto.durations import parse_seconds
 from holdfast.proto.errors import InvalidArgument
 
 DATAGRAM_BYTES_MAX = 65_000

@@ -17,11 +17,11 @@ from datetime import UTC, datetime
 
 from holdfast.audit_devices.delivery import Sender, Streams
 from holdfast.audit_devices.socket import Datagrams, host_and_port, write_timeout_s
+from holdfast.common.tls import client_context
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.proto.tls import client_context
 
 LOCAL_SOCKET = "unix:///dev/log"
 

@@ -15,11 +15,12 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from holdfast.auth.http_client import ask, check_url, trust_of
-from holdfast.auth.jwt import claims, key_source
-from holdfast.auth.refusals import Refused, login_path
-from holdfast.auth.roles import AnyRole, Roles
-from holdfast.auth.settings import Settings
+from holdfast.auth.common import jwt_claims as claims
+from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common.http_client import ask, check_url, trust_of
+from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.roles import AnyRole, Roles
+from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Field,
     HandlerContext,

@@ -19,10 +19,10 @@ from urllib.parse import quote
 
 import msgspec
 
-from holdfast.auth.entries import Entries, Entry, load
-from holdfast.auth.http_client import check_url, fetch
-from holdfast.auth.refusals import Refused, check_network, login_path
-from holdfast.auth.settings import Settings
+from holdfast.auth.common.http_client import check_url, fetch
+from holdfast.auth.common.policy_mappings import Entries, Entry, load
+from holdfast.auth.common.rejections import Refused, check_network, login_path
+from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -33,7 +33,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.forms import Policies
-from holdfast.core.plugin.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 PAGES_MAX = 10

@@ -6,7 +6,7 @@ groups/<name>   what a group may do
 seen/<name>     the groups that somebody was in at the last login, which renewals go by
 used/<...>      tickets that were shown: each counts once
 
-What clients send is read by MIT's library in a process of its own: see `proto/gssapi.py`.
+What clients send is read by MIT's library in a process of its own: see `common/gssapi.py`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.entries import POLICIES, Entries, is_plain, policies_of
+from holdfast.auth.common.ldap_search import Directory, Person, look_up
+from holdfast.auth.common.policy_mappings import POLICIES, Entries, is_plain, policies_of
+from holdfast.auth.common.rejections import Refused, check_network, login_path
+from holdfast.auth.common.settings import Settings
 from holdfast.auth.ldap import (
     DIRECTORY,
     account_facts,
@@ -32,9 +35,7 @@ from holdfast.auth.ldap import (
     groups_now,
     noted,
 )
-from holdfast.auth.ldap_search import Directory, Person, look_up
-from holdfast.auth.refusals import Refused, check_network, login_path
-from holdfast.auth.settings import Settings
+from holdfast.common import gssapi
 from holdfast.core.plugin import (
     Base64,
     Boolean,
@@ -46,9 +47,8 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.token_params import TOKEN_FIELDS, TokenParams
-from holdfast.proto import gssapi
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 TIMEOUT_S = 5.0

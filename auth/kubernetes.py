@@ -13,10 +13,10 @@ from typing import Any
 
 import jwt
 
-from holdfast.auth.http_client import ask, check_url, trust_of
-from holdfast.auth.refusals import Refused, login_path
-from holdfast.auth.roles import AnyRole, Roles
-from holdfast.auth.settings import Settings
+from holdfast.auth.common.http_client import ask, check_url, trust_of
+from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.roles import AnyRole, Roles
+from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
     Field,

@@ -16,11 +16,21 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.entries import NAME, POLICIES, WITH_GROUPS, Entries, Entry, is_plain, load, named, policies_of
-from holdfast.auth.http_client import trust_of
-from holdfast.auth.ldap_search import Directory, Person, canonical_name, look_up, recognise
-from holdfast.auth.refusals import Refused, check_network, logs_in
-from holdfast.auth.settings import Settings
+from holdfast.auth.common.http_client import trust_of
+from holdfast.auth.common.ldap_search import Directory, Person, canonical_name, look_up, recognise
+from holdfast.auth.common.policy_mappings import (
+    NAME,
+    POLICIES,
+    WITH_GROUPS,
+    Entries,
+    Entry,
+    is_plain,
+    load,
+    named,
+    policies_of,
+)
+from holdfast.auth.common.rejections import Refused, check_network, logs_in
+from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -35,7 +45,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.forms import contained
-from holdfast.core.plugin.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REFUSED = "the user name or the password is wrong, or may not be used from here"

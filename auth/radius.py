@@ -16,9 +16,9 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.entries import NAME, POLICIES, Entries, is_plain, load, named
-from holdfast.auth.refusals import Refused, check_network, logs_in
-from holdfast.auth.settings import Settings
+from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_plain, load, named
+from holdfast.auth.common.rejections import Refused, check_network, logs_in
+from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -34,7 +34,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.forms import Policies
-from holdfast.core.plugin.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 ATTEMPTS = 2

@@ -15,10 +15,10 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth import passwords
-from holdfast.auth.passwords import PasswordHash
-from holdfast.auth.records import Made, Records
-from holdfast.auth.refusals import Refused, check_network, logs_in
+from holdfast.auth.common import passwords
+from holdfast.auth.common.passwords import PasswordHash
+from holdfast.auth.common.records import Made, Records
+from holdfast.auth.common.rejections import Refused, check_network, logs_in
 from holdfast.core.plugin import (
     Duration,
     Field,
@@ -33,7 +33,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.forms import Networks, Policies
-from holdfast.core.plugin.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 PASSWORD_BYTES_MAX = 1024

@@ -1,4 +1,5 @@
-"""The most expensive single requests that we know, each as large as its documented limit allows (docs/limits.md)."""
+"""The most expensive single requests that we know, each as large as its documented limit allows
+(docs/reference/limits.md)."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ def _page(alone: Comparison | None, found: Record, verdicts: Sequence[targets.Ve
     lines = [
         "# Results of the benchmarks",
         "",
-        "Written by `holdfast-bench results`. What the words mean is in [docs/benchmarks.md](../docs/benchmarks.md).",
+        "Written by `holdfast-bench results`. Terms: [benchmarks.md](../docs/development/benchmarks.md).",
         "",
         "## Targets",
         "",

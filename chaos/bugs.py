@@ -61,17 +61,17 @@ BUGS: dict[str, KnownBug] = {
         "clients that write the same keys; at the latest when the leader is isolated or killed",
         (
             Patch(
-                "core/committer.py",
+                "core/pipeline/committer.py",
                 "settled_at = self._consensus.settled(relied_on)",
                 "settled_at = None  # so that every precondition is in the batch",
             ),
             Patch(
-                "core/committer.py",
+                "core/pipeline/committer.py",
                 "await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)",
                 "await self._hasty(batch, timeout_s)",
             ),
             Patch(
-                "core/committer.py",
+                "core/pipeline/committer.py",
                 "    async def pause(self, call: Call, attempt: int) -> None:\n",
                 """    async def _hasty(self, batch, timeout_s):
         status = self._consensus.status()
@@ -97,7 +97,7 @@ BUGS: dict[str, KnownBug] = {
         "reads of each node, and a follower or a deposed leader that is isolated",
         (
             Patch(
-                "core/parts.py",
+                "core/wiring.py",
                 "if call.request.consistency is not Consistency.STALE and not self._consensus.current():",
                 "if self._consensus.leader_id() == self._node_id and not self._consensus.status().ready:",
             ),
@@ -120,7 +120,7 @@ BUGS: dict[str, KnownBug] = {
         "reads of a node that was sealed after it had served; without a quorum they are stale too",
         (
             Patch(
-                "core/parts.py",
+                "core/wiring.py",
                 "            return self._barrier()\n        except Unavailable:\n",
                 """            barrier, kept = self._barrier(), self.__dict__.get("_kept")
             if kept is None or kept.keyring.active_term != barrier.keyring.active_term:
@@ -132,7 +132,7 @@ BUGS: dict[str, KnownBug] = {
 """,
             ),
             Patch(
-                "core/parts.py",
+                "core/wiring.py",
                 "        if call.request.consistency is not Consistency.STALE and not self._consensus.current():\n",
                 """        if self._gate() is self.__dict__.get("_kept"):
             return

@@ -5,7 +5,7 @@ from __future__ import annotations
 import urllib.request
 
 from holdfast.chaos.world import Node, World
-from holdfast.proto.tls import client_context
+from holdfast.common.tls import client_context
 
 TIMEOUT_S = 3.0
 

@@ -26,7 +26,7 @@ from holdfast.client.seal_providers import AsyncSealProviders
 from holdfast.client.session import Attempt, CallSession, ClientBase
 from holdfast.client.sync import Client
 from holdfast.client.watch_aio import AsyncKvWatch, ending
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 
 T = TypeVar("T")
 

@@ -31,7 +31,7 @@ from holdfast.client.cache_entries import Entries, Key, own
 from holdfast.client.cache_watchers import TaskWatcher, ThreadWatcher
 from holdfast.client.results import KvSecret
 from holdfast.client.sync import Client
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import Overloaded, Unavailable
 
 ENTRIES_MAX = 1000

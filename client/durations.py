@@ -6,7 +6,7 @@ from datetime import timedelta
 from decimal import Decimal
 
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.durations import UNIT_S, parse_seconds
+from holdfast.common.durations import UNIT_S, parse_seconds
 
 
 def parse_duration(text: str, *, field: str) -> timedelta:

@@ -23,7 +23,7 @@ import yaml
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local_node import LocalClusterError, LocalNode, PortTaken, _run_daemon, free_ports
 from holdfast.client.operator_results import InitResult
-from holdfast.proto.tls import client_context
+from holdfast.common.tls import client_context
 
 MANIFEST = "cluster.json"
 

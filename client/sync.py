@@ -24,7 +24,7 @@ from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.session import Attempt, ClientBase
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 
 if TYPE_CHECKING:
     from holdfast.client.api_keys import Keys

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import Fatal
 
 

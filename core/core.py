@@ -18,23 +18,24 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.cluster.raft.consensus import Role
-from holdfast.core import audit, request_data, tokens
+from holdfast.core import audit, tokens
 from holdfast.core.audit import AuditTrail
-from holdfast.core.call import Admitted, Call
-from holdfast.core.deadline import Deadline
-from holdfast.core.mounts import new_mount
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces.defaults import begin
-from holdfast.core.parts import CoreParts
+from holdfast.core.pipeline import request_data
+from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.pipeline.postprocess import as_lenient
+from holdfast.core.pipeline.write_path import run
 from holdfast.core.plugin import Caller
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.postprocess import as_lenient
-from holdfast.core.reads_in_turn import AT_ONCE_MAX
-from holdfast.core.reads_together import ReadsTogether
+from holdfast.core.reads.batch import ReadsTogether
+from holdfast.core.reads.coalescer import AT_ONCE_MAX
 from holdfast.core.request import Consistency, Request, Response
-from holdfast.core.scope import ROOT
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.watch.subject import Access, access_of
-from holdfast.core.write_path import run
+from holdfast.core.wiring import CoreParts
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,

@@ -236,7 +236,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     """The answer to a request. `data` is None when the operation answers with nothing.
 
     `auth`: a token that was made or renewed, in the form of Vault's answers.
-    `lease`: asks the core to register one; `postprocess.py` puts `lease_id`, `lease_duration_s` (seconds) and
+    `lease`: asks the core to register one; `pipeline/postprocess.py` puts `lease_id`, `lease_duration_s` (seconds) and
         `renewable` in its place.
     `wrap_info`: stands for a wrapped answer.
     `login`: asks the core to make a token, which `auth` then describes.

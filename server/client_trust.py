@@ -12,8 +12,8 @@ import structlog
 from cryptography import x509
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.core.garbage_collection import scopes_after
-from holdfast.core.mounts import MOUNTS_NAME, Kind, MountTable
+from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.mounts.table import MOUNTS_NAME, Kind, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX
 from holdfast.core.plugin import Engine
 from holdfast.storage.barrier import Barrier

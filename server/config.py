@@ -17,10 +17,10 @@ from holdfast.cluster.hsm.orders import HsmSettings
 from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.seal.providers.credentials import Credentials
-from holdfast.core.plugin.sizes import size
+from holdfast.common.durations import seconds
+from holdfast.core.plugin.helpers.sizes import size
 from holdfast.gateways.aws.names import AwsPlaces
 from holdfast.gateways.azure.places import AzurePlaces
-from holdfast.proto.durations import seconds
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 
 # Whether a node belongs to a throw-away cluster: one of the chaos harness, or a drill's copy of a real one.

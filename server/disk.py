@@ -58,7 +58,7 @@ class DiskRoom:
 def _no_space(low: Collection[str]) -> str:
     return (
         f"the disk is below its reserve on {', '.join(low)}, so nothing more is stored; reads and deletions go on: make"
-        " room (docs/troubleshooting.md, 'A disk fills')"
+        " room (docs/operations/troubleshooting.md, 'A disk fills')"
     )
 
 

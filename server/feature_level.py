@@ -15,9 +15,9 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.records import STANDING_KEY
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, act
-from holdfast.core.router import SystemMount
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, Unimplemented
 from holdfast.server.member_version import query_supported_level
 from holdfast.server.sys import sys_mount

@@ -11,11 +11,11 @@ from functools import partial
 import msgspec
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
-from holdfast.core import response_codec
+from holdfast.common.json_codec import MANY_VALUES, dumps, exceeds, is_expensive, loads
+from holdfast.core.background.worker_pool import KNOWN_WAITING_MAX, WorkerPool
+from holdfast.core.pipeline import response_codec
 from holdfast.core.request import Consistency, Operation, Request, RequestId, Response
-from holdfast.core.worker_pool import KNOWN_WAITING_MAX, WorkerPool
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Unimplemented
-from holdfast.proto.json_codec import MANY_VALUES, dumps, exceeds, is_expensive, loads
 from holdfast.server import released_actions
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED

@@ -78,7 +78,7 @@ def claim(data_dir: Path, *, node_id: str, cluster_name: str, throwaway: bool = 
         raise ConfigError(
             f"data_dir: the cluster was recovered from a lost quorum without {node_id}, whose data it no longer knows. "
             f"Move {data_dir} away (keep it: what only this node acknowledged is in it), set initial_members: [], "
-            "start the node, and join it as a new one: docs/lost-quorum.md"
+            "start the node, and join it as a new one: docs/operations/quorum-recovery.md"
         )
     if found is not None and found.throwaway != throwaway:
         was = "a throw-away cluster" if found.throwaway else "a cluster that is kept"

@@ -28,13 +28,13 @@ from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.cluster.snapshot.save import SnapshotMaker
 from holdfast.cluster.snapshot.spool import Spool
-from holdfast.core.actions import not_joined
 from holdfast.core.audit.engine import audit_mounts
+from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.core import Core
-from holdfast.core.plugin_catalog import catalog_mounts
+from holdfast.core.mounts.catalog import catalog_mounts
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.request import Request, Response
-from holdfast.core.router import SystemMount
-from holdfast.core.suspension import SuspensionDetector
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.changes import WatchedSecrets
 from holdfast.gateways.common.health import HealthReport, state_of

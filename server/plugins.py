@@ -23,10 +23,10 @@ from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.auth.ldap import LdapMethod
 from holdfast.auth.radius import RadiusMethod
 from holdfast.auth.userpass import UserpassMethod
-from holdfast.core.paths import Pattern
+from holdfast.core.mounts.paths import Pattern
 from holdfast.core.plugin import Engine, Field, PathSpec
 from holdfast.core.plugin.catalog import Plugin
-from holdfast.core.plugin.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
@@ -131,7 +131,7 @@ def _is_engine(found: Any) -> bool:
 def _check(engine: Any) -> None:
     """Raise ValueError unless this is an engine whose declarations can be used."""
     if not _is_engine(engine):
-        raise ValueError('an engine has a "type" and "paths()": see docs/writing-an-engine.md')
+        raise ValueError('an engine has a "type" and "paths()": see docs/development/writing-an-engine.md')
     if not _TYPE.fullmatch(engine.type):
         raise ValueError("a type is 1 to 64 lower-case letters, digits, _ and -, and begins with no sign")
     if Plugin(engine=engine).kind not in ("secret", "auth"):

@@ -8,9 +8,9 @@ from functools import partial
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.housekeeping import Housekeeper
+from holdfast.core.background.housekeeping import Housekeeper
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.leases.expiration_manager import ExpirationManager
-from holdfast.core.periodic import PeriodicWork
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.server import plugins
 from holdfast.server.replication.replicating import Replicating

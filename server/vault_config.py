@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from holdfast.common.hcl import Body, Lines, Misplaced, Value, parse
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.hcl import Body, Lines, Misplaced, Value, parse
 from holdfast.server.config import ELECTION_TIMEOUT_S_MAX, GRACE_ELECTION_TIMEOUTS, SealSettings
 
 _LOG_LEVELS = {"trace": "debug", "notice": "info", "warn": "warning", "err": "error"}

@@ -9,10 +9,10 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.router import Paths, SystemMount
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 

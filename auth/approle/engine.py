@@ -28,7 +28,7 @@ from holdfast.auth.approle.records import (
 from holdfast.auth.approle.roles import role_paths
 from holdfast.auth.approle.secret_ids import secret_id_paths
 from holdfast.auth.approle.tidy import tidy
-from holdfast.auth.refusals import Refused, logs_in
+from holdfast.auth.common.rejections import Refused, logs_in
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, StorageView, Text
 from holdfast.core.plugin.forms import common, contained
 from holdfast.core.plugin.periodic import PeriodicContext

@@ -20,9 +20,9 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Redacted, StorageView
-from holdfast.core.plugin.keyed_hash import KeyedHash
+from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
+from holdfast.core.plugin.helpers.token_params import TokenParams
 from holdfast.core.plugin.records import decoded, find
-from holdfast.core.plugin.token_params import TokenParams
 from holdfast.proto.errors import Corruption, NotFound
 
 SALT_BYTES = 32

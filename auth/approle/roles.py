@@ -18,7 +18,7 @@ from holdfast.auth.approle.records import (
     remove,
     role_name,
 )
-from holdfast.auth.records import Made, Records
+from holdfast.auth.common.records import Made, Records
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -33,7 +33,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.forms import Networks, Policies
-from holdfast.core.plugin.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
 
 DROPPED_AT_ONCE_MAX = 100

@@ -11,9 +11,9 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.auth.aws import principals
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.rejections import Refused
+from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import Unavailable
-from holdfast.proto.tls import describe_failure
 
 T = TypeVar("T")
 

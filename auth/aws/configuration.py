@@ -11,10 +11,10 @@ import msgspec
 from cryptography import x509
 
 from holdfast.auth.aws.api import Access
-from holdfast.auth.http_client import check_url
-from holdfast.auth.records import Made, Records
-from holdfast.auth.refusals import Refused
-from holdfast.auth.settings import Settings
+from holdfast.auth.common.http_client import check_url
+from holdfast.auth.common.records import Made, Records
+from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
     Field,

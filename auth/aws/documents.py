@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, padding, rsa
 
 from holdfast.auth.aws import signed_message
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.rejections import Refused
 
 
 class Document(msgspec.Struct, frozen=True, rename="camel"):

@@ -15,8 +15,8 @@ import msgspec
 from holdfast.auth.aws import api, configuration, documents, instances, principals, role_tags, signed_request
 from holdfast.auth.aws.configuration import CLIENT, IDENTITY
 from holdfast.auth.aws.role import ROLE, Role, check_role, whole
-from holdfast.auth.refusals import Refused, login_path
-from holdfast.auth.roles import Roles
+from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.roles import Roles
 from holdfast.core.plugin import (
     Field,
     HandlerContext,

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from holdfast.auth.aws.documents import Document
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.rejections import Refused
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Redacted, Response, StorageView
 from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.periodic import PeriodicContext

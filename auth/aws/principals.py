@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 import msgspec
 
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.rejections import Refused
 
 _FORM = re.compile(r"arn:([a-z-]+):(?:iam|sts):[a-z0-9-]*:([0-9]{12}):(user|role|assumed-role)/(.+)")
 

@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from holdfast.auth.aws import principals
-from holdfast.auth.refusals import Refused
-from holdfast.auth.roles import AnyRole
+from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.roles import AnyRole
 from holdfast.core.plugin import Boolean, Field, Text, Texts
 from holdfast.proto.errors import InvalidArgument
 

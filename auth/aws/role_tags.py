@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from holdfast.auth.aws.role import Role
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.rejections import Refused
 from holdfast.core.plugin import (
     Boolean,
     Duration,

@@ -17,8 +17,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
-from holdfast.auth.http_client import fetch
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.http_client import fetch
+from holdfast.auth.common.rejections import Refused
 from holdfast.core.plugin import Redacted
 
 SERVER_ID = "x-vault-aws-iam-server-id"

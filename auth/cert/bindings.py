@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from holdfast.auth.refusals import Refused
-from holdfast.auth.roles import AnyRole
+from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.roles import AnyRole
 from holdfast.core.plugin.forms import matches
 from holdfast.proto.errors import InvalidArgument
 

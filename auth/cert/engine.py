@@ -16,10 +16,10 @@ from cryptography import x509
 from holdfast.auth.cert import bindings, lists
 from holdfast.auth.cert.bindings import Role, Shown
 from holdfast.auth.cert.revocation import Revoked, check_asked
-from holdfast.auth.http_client import check_signed_url
-from holdfast.auth.refusals import Refused, check_network, login_path
-from holdfast.auth.roles import Roles
-from holdfast.auth.settings import Settings
+from holdfast.auth.common.http_client import check_signed_url
+from holdfast.auth.common.rejections import Refused, check_network, login_path
+from holdfast.auth.common.roles import Roles
+from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
     Field,

@@ -15,8 +15,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.auth.cert.revocation import Listed, check_listed, check_successor, described, fetched, parsed
-from holdfast.auth.http_client import BYTES_MAX, check_signed_url
-from holdfast.auth.records import Made, Records
+from holdfast.auth.common.http_client import BYTES_MAX, check_signed_url
+from holdfast.auth.common.records import Made, Records
 from holdfast.core.plugin import (
     Boolean,
     Field,

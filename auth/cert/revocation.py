@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
-from holdfast.auth.http_client import fetch
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.http_client import fetch
+from holdfast.auth.common.rejections import Refused
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 SKEW = timedelta(minutes=5)

@@ -16,11 +16,11 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from holdfast.auth.http_client import LOOPBACK, ask, check_url, split
-from holdfast.auth.jwt import key_source
-from holdfast.auth.jwt.claims import Role
-from holdfast.auth.jwt.key_source import Config
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common.http_client import LOOPBACK, ask, check_url, split
+from holdfast.auth.common.jwt_claims import Role
+from holdfast.auth.common.jwt_keys import Config
+from holdfast.auth.common.rejections import Refused
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, StorageView, Text
 from holdfast.proto.errors import InvalidArgument
 

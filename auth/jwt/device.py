@@ -7,11 +7,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.auth.http_client import check_url
-from holdfast.auth.jwt import browser, key_source
-from holdfast.auth.jwt.claims import Role
-from holdfast.auth.jwt.key_source import Config
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common.http_client import check_url
+from holdfast.auth.common.jwt_claims import Role
+from holdfast.auth.common.jwt_keys import Config
+from holdfast.auth.common.rejections import Refused
+from holdfast.auth.jwt import browser
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Text
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 

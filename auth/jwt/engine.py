@@ -15,13 +15,15 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.http_client import check_url, trust_of
-from holdfast.auth.jwt import browser, claims, device, key_source
-from holdfast.auth.jwt.claims import ALGORITHMS, Role
-from holdfast.auth.jwt.key_source import Config
-from holdfast.auth.refusals import Refused, check_network, login_path, logs_in
-from holdfast.auth.roles import Roles
-from holdfast.auth.settings import Settings
+from holdfast.auth.common import jwt_claims as claims
+from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common.http_client import check_url, trust_of
+from holdfast.auth.common.jwt_claims import ALGORITHMS, Role
+from holdfast.auth.common.jwt_keys import Config
+from holdfast.auth.common.rejections import Refused, check_network, login_path, logs_in
+from holdfast.auth.common.roles import Roles
+from holdfast.auth.common.settings import Settings
+from holdfast.auth.jwt import browser, device
 from holdfast.core.plugin import (
     Boolean,
     Duration,

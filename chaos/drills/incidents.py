@@ -63,7 +63,10 @@ INCIDENTS = {
             name="seal",
             summary="The nodes lose each other, all of them seal, and share holders unseal them.",
             minutes=15,
-            runbook=("docs/quorum-loss.md", "docs/start.md#unseal-every-node-with-one-ceremony"),
+            runbook=(
+                "docs/operations/automatic-sealing.md",
+                "docs/operations/start.md#unseal-every-node-with-one-ceremony",
+            ),
             alert="The shop cannot read its secrets since a network outage. The network is back; the shop is not.",
             inject=all_seal,
             steps=(
@@ -81,7 +84,7 @@ INCIDENTS = {
             name="node",
             summary="A machine and its disk are gone for good, and another one takes its place.",
             minutes=15,
-            runbook=("docs/members.md#remove-a-node", "docs/members.md#add-a-node-by-hand"),
+            runbook=("docs/operations/members.md#remove-a-node", "docs/operations/members.md#add-a-node-by-hand"),
             alert="$DEAD does not answer: its machine burnt. Applications are served, with one node less to lose. "
             "A new machine, $NEW, has been set up by hand and runs ($NEW_ADDRESS, to nodes $NEW_CLUSTER_ADDRESS).",
             inject=leader_is_lost,
@@ -112,7 +115,7 @@ INCIDENTS = {
             name="restore",
             summary="Secrets were removed by mistake, and last night's snapshot has them.",
             minutes=15,
-            runbook=("docs/restore.md",),
+            runbook=("docs/operations/restore.md",),
             alert="The shop's secrets are gone: a job that tidies up removed them. Last night's snapshot is $SNAPSHOT. "
             "Writers are stopped.",
             prepare=("holdfast operator raft snapshot save $SNAPSHOT",),
@@ -135,7 +138,7 @@ INCIDENTS = {
             name="isolation",
             summary="A network rule that was meant for others refuses an application.",
             minutes=10,
-            runbook=("docs/network-rules.md#clients-are-cut-off",),
+            runbook=("docs/concepts/network-rules.md#clients-are-cut-off",),
             alert="The shop is refused since the network team's change of this morning. Its token is the same as ever.",
             mishap=("holdfast network-rule write batch -path=secret/data/shop -cidr=192.0.2.0/24 -enforce -force",),
             steps=(
@@ -152,7 +155,7 @@ INCIDENTS = {
             name="throttling",
             summary="A rate limit that is too low refuses an application.",
             minutes=10,
-            runbook=("docs/quotas.md",),
+            runbook=("docs/concepts/quotas.md",),
             alert="Customers are asked to come back later, whenever they order. There are no more orders than usual.",
             mishap=("holdfast write sys/quotas/rate-limit/shop path=secret/data/shop rate=1 interval=1h",),
             steps=(

@@ -24,7 +24,7 @@ from holdfast.chaos.incidents.operator_steps import PEOPLE, RUNBOOK_STEPS, perso
 from holdfast.chaos.nemesis.contract import Fault, FaultError
 from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.world import AUDIT_FILES, World
-from holdfast.client.cli.operator_keys import decode_token
+from holdfast.client.cli.operator.keys import decode_token
 
 MINUTE_S = 60.0
 RULE = "private-endpoint"

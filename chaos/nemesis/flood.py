@@ -18,7 +18,7 @@ from holdfast.chaos.history import NEMESIS
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
-from holdfast.proto.tls import client_context
+from holdfast.common.tls import client_context
 from holdfast.proto.v1 import logical_pb2
 
 REQUESTS_MAX = 2000

@@ -33,7 +33,7 @@ from holdfast.client.foreground import ignored
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT
 from holdfast.client.sync import Client
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.durations import parse_seconds
-from holdfast.proto.hcl import Body, Item, Lines, Misplaced, Value, parse
+from holdfast.common.durations import parse_seconds
+from holdfast.common.hcl import Body, Item, Lines, Misplaced, Value, parse
 
 _INSTEAD: Mapping[str, str] = {
     "cache.persist": "leases are taken anew after a start",

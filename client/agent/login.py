@@ -152,7 +152,7 @@ def _password(login: Login, config: Config) -> tuple[str, dict[str, str]]:
 
 def _signed(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
     """As a principal of AWS. The names are those of Vault's agent."""
-    from holdfast.client.cli.login_aws import signed_request
+    from holdfast.client.cli.login.aws import signed_request
 
     if config.get("type", "iam") != "iam":
         raise LocalError('auto_auth.method: aws takes the type "iam" only.', field="config")
@@ -168,7 +168,7 @@ def _github(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa
 
 def _ticket(login: Login, config: Config) -> tuple[str, dict[str, str]]:
     """By Kerberos, as whom the keytab or the ticket cache says."""
-    from holdfast.proto.gssapi import GssError, token_for
+    from holdfast.common.gssapi import GssError, token_for
 
     for name, variable in (("keytab_path", "KRB5_CLIENT_KTNAME"), ("krb5conf_path", "KRB5_CONFIG")):
         if config.get(name):

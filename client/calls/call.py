@@ -14,7 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from holdfast.client.grpc_errors import LocalError
 from holdfast.client.retry import Effect
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 from holdfast.proto.errors import HoldfastError
 
 T = TypeVar("T")

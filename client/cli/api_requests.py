@@ -15,7 +15,7 @@ from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 from holdfast.proto.v1 import logical_pb2
 
 _TOKEN = "$(holdfast print token)"  # noqa: S105  (what the shell puts it in place of)

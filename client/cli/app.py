@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from click.shell_completion import CompletionItem
 
-from holdfast.client.cli import completers
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, GivenData, decode_text, parse_data
 from holdfast.client.cli.errors import Declined, InPlaceOfAnswer
 from holdfast.client.cli.output import Format, raw, to_json, to_yaml
@@ -359,7 +359,7 @@ class Group(_Common, click.Group):
         self._places: dict[str, str] = {}
 
     def add_later(self, places: Mapping[str, str]) -> None:
-        """Add commands by where they are defined: `{"kv": "holdfast.client.cli.kv:kv"}`."""
+        """Add commands by where they are defined: `{"kv": "holdfast.client.cli.kv.commands:kv"}`."""
         self._places.update(places)
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, unasked_option
 from holdfast.client.cli.audit_chain import Chains
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.output import table

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
-from holdfast.client.cli.login import METHODS, log_in
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.login.commands import METHODS, log_in
 from holdfast.client.cli.mount_settings import (
     given_settings,
     local_option,

@@ -11,7 +11,7 @@ from typing import Any
 
 from holdfast.client.cli.text import MARK, decoded, without_mark
 from holdfast.client.local_errors import LocalError
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 
 FILE_BYTES_MAX = 1024 * 1024
 """The largest file or standard input read, in bytes: the most that a secret may hold."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, unasked_option
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.logical import show_answer
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app
 from holdfast.client.cli.auth_output import show_auth
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError

@@ -15,7 +15,7 @@ import holdfast
 from holdfast import installation
 from holdfast.client.cli.app import SETTINGS, App, Command, Group
 from holdfast.client.cli.argv import Vocabulary, normalize
-from holdfast.client.cli.completion_scripts import PROGRAM, VARIABLE
+from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
 from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, show_usage, tell
 from holdfast.client.cli.output import Format
 from holdfast.proto.errors import HoldfastError
@@ -26,16 +26,16 @@ COMMANDS = {
     "agent": f"{_HERE}.agent:agent",
     "audit": f"{_HERE}.audit:audit",
     "auth": f"{_HERE}.auth:auth",
-    "completion": f"{_HERE}.completion:completion",
+    "completion": f"{_HERE}.completion.commands:completion",
     "delete": f"{_HERE}.logical:delete",
-    "kv": f"{_HERE}.kv:kv",
+    "kv": f"{_HERE}.kv.commands:kv",
     "lease": f"{_HERE}.lease:lease",
     "list": f"{_HERE}.logical:list_",
-    "login": f"{_HERE}.login:login",
-    "migrate": f"{_HERE}.migrate:migrate",
+    "login": f"{_HERE}.login.commands:login",
+    "migrate": f"{_HERE}.migrate.commands:migrate",
     "namespace": f"{_HERE}.namespace:namespace",
     "network-rule": f"{_HERE}.network_rule:network_rule",
-    "operator": f"{_HERE}.operator:operator",
+    "operator": f"{_HERE}.operator.commands:operator",
     "patch": f"{_HERE}.logical:patch",
     "path-help": f"{_HERE}.path_help:path_help",
     "plugin": f"{_HERE}.plugin:plugin",
@@ -85,7 +85,7 @@ def version() -> None:
 
 def _on_request(context: click.Context, parameter: click.Parameter, value: bool) -> None:  # noqa: FBT001
     if value and not context.resilient_parsing:
-        from holdfast.client.cli.completion import set_up
+        from holdfast.client.cli.completion.commands import set_up
 
         set_up(context.ensure_object(App), installing=parameter.name == "autocomplete_install")
         context.exit()
@@ -138,7 +138,7 @@ def _asked_by_shell(app: App) -> bool:
     """Answer the script of a shell that completes a line, if it is one that asks. Returns whether it was."""
     if not app.environment.get(VARIABLE):
         return False
-    from holdfast.client.cli.completion import answer_shell
+    from holdfast.client.cli.completion.commands import answer_shell
 
     return answer_shell(cli, app)
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, InputReader, pass_app, unasked_option, yes_option
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.local_errors import LocalError

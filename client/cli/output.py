@@ -6,7 +6,7 @@ import enum
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 
 _COLUMN_GAP = "    "
 

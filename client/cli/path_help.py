@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.completion import completers
 
 
 @click.command("path-help", cls=Command, context_settings=SETTINGS)

@@ -9,8 +9,8 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, unasked_option
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, decode_text
 from holdfast.client.cli.logical import path_of_api
 from holdfast.client.cli.output import table

@@ -17,15 +17,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.kv_paths import Place, locate
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.kv.paths import Place, locate
 from holdfast.client.foreground import ignored, ignoring, is_in_front, stop_along
 from holdfast.client.local_errors import LocalError
 from holdfast.client.parent_watch import WatcherGone, end_with_me
 from holdfast.client.renewal import RENEW_AT, keep_token
-from holdfast.proto import json_codec
-from holdfast.proto.clock import elapsed_s
+from holdfast.common import json_codec
+from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.mount_settings import given_settings, local_option, mount_settings, mount_table
 from holdfast.client.local_errors import LocalError

@@ -9,7 +9,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.errors import EXIT_LOCAL, tell
-from holdfast.client.cli.operator_seal_provider import health_facts, health_text
+from holdfast.client.cli.operator.seal_provider import health_facts, health_text
 from holdfast.client.cli.output import pairs, timestamp
 from holdfast.client.durations import format_duration
 from holdfast.proto.errors import HoldfastError

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import expired
+from holdfast.common.tls import client_context
 from holdfast.proto.errors import Unavailable
-from holdfast.proto.tls import client_context
 
 _HAS_EXPIRED = 10
 """OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED."""

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, hidden, pass_app, unasked_option
 from holdfast.client.cli.auth_output import show_auth
+from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.output import pairs
 from holdfast.client.cli.responses import envelope

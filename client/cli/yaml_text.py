@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from holdfast.proto.json_codec import SpelledFloat
+from holdfast.common.json_codec import SpelledFloat
 
 _OTHER = re.compile(
     r"[-+]?(\.\d|\d)[\d_.,:xXoObBeEa-fA-F+-]*|[-+]?\.(inf|nan)|y|n|yes|no|on|off|true|false|null|~", re.IGNORECASE

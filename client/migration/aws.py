@@ -14,8 +14,8 @@ from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError, 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.cloud import Names, settings
 from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
+from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
-from holdfast.proto.tls import describe_failure
 
 CURRENT, PENDING = "AWSCURRENT", "AWSPENDING"
 

@@ -18,8 +18,8 @@ from azure.core.exceptions import (
 
 from holdfast.client.migration.cloud import Names, settings
 from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
+from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
-from holdfast.proto.tls import describe_failure
 
 NOTE = "azure:"
 """What the names of our notes begin with, beside tags."""

@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from holdfast.client.migration.model import Document, Item, LeftOut, Settings
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 from holdfast.proto.errors import InvalidArgument
 
 CUSTOM_VALUE_BYTES_MAX = 512

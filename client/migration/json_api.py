@@ -12,7 +12,7 @@ from typing import Any, Self
 from urllib.parse import urlsplit
 
 from holdfast.client.local_errors import LocalError
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
 ANSWER_BYTES_MAX = 64 * 1024 * 1024

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 from holdfast.proto.errors import PermissionDenied
 
 

@@ -14,7 +14,7 @@ from holdfast.client.durations import format_duration
 from holdfast.client.migration.model import Document, Secret, Settings, Version, digest
 from holdfast.client.results import KvMetadata, KvSecret, KvVersion
 from holdfast.client.sync import Client
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
 
 REQUEST_BYTES_MAX = 768 * 1024

@@ -18,7 +18,7 @@ from holdfast.cluster.peer.stats import Counters, QuietLog
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Kind
 from holdfast.cluster.peer.wire import Call, Cancel, Reply, decode_answer, encode_message
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import InvalidArgument, OutcomeUnknown, Overloaded, Unavailable
 
 

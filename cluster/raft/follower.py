@@ -228,7 +228,7 @@ class FollowerNode(ElectionNode):
                 index=index,
                 member=other,
                 advice="both read their records again, and the one whose state is wrong stops; if none does, see "
-                "docs/damaged-node.md#replicas-that-differ",
+                "docs/operations/damaged-node.md#replicas-that-differ",
             )
         self.scrub.hasten(self._clock())
 

@@ -52,7 +52,7 @@ _log = structlog.get_logger(__name__)
 
 _APART = (
     "the peer belongs to a membership that was recovered from a lost quorum without this node, and this node to one "
-    "that is alive: there are two clusters. See docs/lost-quorum.md"
+    "that is alive: there are two clusters. See docs/operations/quorum-recovery.md"
 )
 
 

@@ -219,7 +219,7 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
     if is_majority(len(able), len(voters)) and not hopeless:
         raise FailedPrecondition(
             f"nothing is lost: {_names(able)} are a majority of the {len(voters)} voters ({_names(voters)}). Start "
-            "them; they elect a leader by themselves. Then remove or replace the others (docs/members.md)"
+            "them; they elect a leader by themselves. Then remove or replace the others (docs/operations/members.md)"
             if len(able) > 1
             else f"nothing is lost: {able[0]} is the only voter. Start it; it leads by itself"
         )

@@ -192,7 +192,7 @@ class Retirement:
                 "records_undecryptable",
                 records=sweep.undecryptable,
                 message="no key of this cluster decrypts some of its records, and a node exits when it reads one: see"
-                ' "Keys" in docs/replication.md',
+                ' "Keys" in docs/operations/replication.md',
             )
         elif sweep.final and not sweep.dependent and not await self._has_unsent_records():
             await self._delete_retained(Precondition(MARKER_KEY, sweep.marker), ownership.guard)

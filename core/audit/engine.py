@@ -11,12 +11,12 @@ from holdfast.core.audit import table
 from holdfast.core.audit.devices import AuditDevices, chain_key
 from holdfast.core.audit.hashing import AUDIT_PREFIX, Hasher
 from holdfast.core.audit.table import Device
+from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.audit_device import chain_mac
 from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.forms import Objects, Options
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.router import Paths, SystemMount
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 VERIFY_MAX = 1000

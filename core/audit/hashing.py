@@ -6,9 +6,9 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from holdfast.common import json_codec
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.keyed_hash import KeyedHash
-from holdfast.proto import json_codec
+from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.proto.errors import Corruption
 
 AUDIT_PREFIX = "local/audit"

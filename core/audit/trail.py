@@ -10,17 +10,17 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 from cryptography import x509
 
+from holdfast.common.json_codec import count_commas, dumps, loads
 from holdfast.core.audit.broker import AuditBroker, AuditSource
 from holdfast.core.audit.entries import Asker, AuditEntry, Hashed, asker
 from holdfast.core.audit.hashing import AUTHENTICATED, KEY_PATH, UNAUTHENTICATED, Hasher
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.namespaces import Place
+from holdfast.core.pipeline.request_data import canonical_json, is_prepared
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, Response, StoredJson
-from holdfast.core.request_data import canonical_json, is_prepared
-from holdfast.core.scope import ROOT
 from holdfast.core.tokens import Known, TokenEntry
 from holdfast.proto.errors import HoldfastError
-from holdfast.proto.json_codec import count_commas, dumps, loads
 from holdfast.storage.transaction import Transaction
 
 _KEPT_BYTES_MAX = 2048

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.scope import Scope
 from holdfast.storage.feature_level import FeatureLevel
 
 IDENTITY_NAME = "identity"

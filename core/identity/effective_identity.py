@@ -11,9 +11,9 @@ import dataclasses
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.policy.templates import AliasFacts, EntityPolicies, GroupFacts, Subject
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import Known
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction

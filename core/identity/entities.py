@@ -13,7 +13,7 @@ from holdfast.core.identity.directory import Directory, made_up_name, new_id
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
 from holdfast.core.identity.records import MERGED_MAX, Entity
-from holdfast.core.mounts import MountTable
+from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import (
     Boolean,
     Field,

@@ -7,7 +7,7 @@ from typing import Any, ClassVar
 
 from holdfast.core.identity.directory import is_id
 from holdfast.core.identity.records import Alias
-from holdfast.core.mounts import Mount, MountTable
+from holdfast.core.mounts.table import Mount, MountTable
 from holdfast.core.plugin import Text, Texts
 from holdfast.core.plugin.forms import Metadata, Policies
 from holdfast.core.plugin.times import rfc3339

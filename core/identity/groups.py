@@ -13,7 +13,7 @@ from holdfast.core.identity.context import directory, drop_later, mounts
 from holdfast.core.identity.directory import Directory, made_up_name, new_id
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
-from holdfast.core.mounts import MountTable
+from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound

@@ -8,13 +8,13 @@ import functools
 from collections.abc import Callable
 from datetime import datetime
 
-from holdfast.core.cubbyhole import cubbyhole_of
-from holdfast.core.garbage_collection import remove_below
+from holdfast.core.background.garbage_collection import remove_below
+from holdfast.core.background.throttle import make_way
 from holdfast.core.leases import expiration
-from holdfast.core.making_way import make_way
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import store
+from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.tokens.store import Known, tokens_prefix
 from holdfast.core.wrapping import wrapping_prefix
 from holdfast.storage.batch import MAX_BATCH_BYTES

@@ -19,6 +19,7 @@ from holdfast.core.leases.holders import Holders, looked_at_next
 from holdfast.core.leases.revocation import taken_back
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.token_prefix_revocation import revoke_tokens
+from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
@@ -37,7 +38,6 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.names import PAGING, paced, scan, select_page
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.router import Paths, SystemMount
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 

@@ -7,10 +7,10 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
+from holdfast.common import json_codec
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.plugin import Engine, NewLease
 from holdfast.core.plugin.leasing import LEASE_CALL_S, PRIVATE_BYTES_MAX, LeaseContext
-from holdfast.proto import json_codec
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
 from holdfast.storage.transaction import Transaction
 

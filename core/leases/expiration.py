@@ -9,11 +9,11 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.core.background.throttle import make_way
 from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, looked_at_next
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.core.making_way import make_way
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
 

@@ -7,8 +7,8 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.leases.entries import LeaseEntry
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
-from holdfast.core.scope import scope_of_local
+from holdfast.core.mounts.scope import scope_of_local
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.tokens.lineage import standing
 from holdfast.storage.transaction import Transaction
 

@@ -16,12 +16,12 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.throttle import make_way
 from holdfast.core.leases import expiration, store
 from holdfast.core.leases.engine_calls import Calling, EngineFailed
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import TRIES_MAX, overdue, retry_at
-from holdfast.core.making_way import make_way
 from holdfast.core.plugin import Engine, StorageView
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, Sealed
 from holdfast.storage.barrier import Barrier

@@ -21,9 +21,9 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from holdfast.core.background.throttle import make_way
 from holdfast.core.leases.entries import LeaseEntry, LeaseState, decode, encode
 from holdfast.core.leases.times import SLOT_S, overdue, slot, slot_start
-from holdfast.core.making_way import make_way
 from holdfast.core.plugin import StorageView
 from holdfast.storage.transaction import Transaction
 

@@ -10,11 +10,11 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.core.background.throttle import make_way
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.core.making_way import make_way
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import store
 from holdfast.core.tokens.store import Known, tokens_prefix
 from holdfast.core.tokens.tidy import PAGE, page

@@ -7,9 +7,9 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.logins.lockout import load, lock_path, lockout_prefix
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import scan
-from holdfast.core.router import SystemMount
 
 
 def lockout_mounts() -> Sequence[SystemMount]:

@@ -17,9 +17,9 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from holdfast.core.locks import KeyedLocks
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import StorageView
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import Overloaded, PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 

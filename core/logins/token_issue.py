@@ -8,7 +8,7 @@ from typing import Any
 
 from holdfast.core.identity import entity_of_login, given_by, identity_prefix
 from holdfast.core.identity.mfa.logins import LoginAt
-from holdfast.core.mounts import AUTH_PREFIX, Mount
+from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
 from holdfast.core.policy.names import DEFAULT_POLICY

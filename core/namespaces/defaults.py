@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from holdfast.core import tokens
-from holdfast.core.mounts import MOUNTS_NAME, Mount, MountTable
-from holdfast.core.scope import Scope
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
 from holdfast.storage.transaction import Transaction
 
 

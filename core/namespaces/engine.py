@@ -2,7 +2,8 @@
 Vault's and OpenBao's.
 
 Removing takes the namespace out of the table, so that nothing of it is served and no write under way reaches it from
-that moment on, and notes its two prefixes; `garbage_collection.py` removes what is below them a page at a time.
+that moment on, and notes its two prefixes; `background/garbage_collection.py` removes what is below them a page at a
+time.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from uuid import UUID
 
 import msgspec
 
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces import api_lock
 from holdfast.core.namespaces.defaults import begin
 from holdfast.core.namespaces.records import About, about_path
@@ -31,8 +34,6 @@ from holdfast.core.namespaces.table import (
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Field, Object
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.router import SystemMount
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 

@@ -7,7 +7,7 @@ from typing import Protocol
 
 import msgspec
 
-from holdfast.core.scope import Scope
+from holdfast.core.mounts.scope import Scope
 from holdfast.proto.errors import AlreadyExists, Corruption
 from holdfast.storage.decoding import FORMAT, decode_record
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from holdfast.core.scope import ROOT, Scope
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.proto.errors import InvalidArgument, NamespaceLocked
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.paths import check_name

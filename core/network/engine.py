@@ -8,6 +8,8 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.network.guard import BREAK_GLASS, MOUNT, NETWORK_NAME, RULES_NAME, NetworkGuard, rules_path
 from holdfast.core.network.rules import (
     NETWORKS_MAX,
@@ -22,8 +24,6 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
 from holdfast.core.plugin.forms import Networks, PathPattern
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.router import SystemMount
-from holdfast.core.scope import ROOT
 from holdfast.core.tokens import ROOT_POLICY, named, tokens_prefix
 from holdfast.proto.errors import (
     AlreadyExists,

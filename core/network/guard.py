@@ -13,11 +13,11 @@ from datetime import datetime
 import structlog
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.call import Call
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces import Namespaces
 from holdfast.core.network.report import Report
 from holdfast.core.network.rules import BreakGlass, Compiled, NetworkRules, address_of
-from holdfast.core.scope import Scope
+from holdfast.core.pipeline.call import Call
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 

@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, TypeVar
 
-from holdfast.core.deadline import Deadline
+from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.request import Act
 from holdfast.proto.errors import HoldfastError
 

@@ -1,6 +1,6 @@
 """Actions: operations of the core's own engines that do more than change the stored state: a change of the members,
 sealing, a step of a ceremony. A handler runs in a transaction and may run again; an action runs once, outside any
-transaction, on the leader or on the node that is asked. `core/actions.py` carries them out.
+transaction, on the leader or on the node that is asked. `pipeline/node_operations.py` carries them out.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from holdfast.core.plugin.fields import Field
-from holdfast.core.plugin.keyed_hash import KeyedHash
+from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 
 FIRST = "0" * 64
 """`prev` of a first line."""

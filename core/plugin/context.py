@@ -10,9 +10,9 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.request import Operation, Response
-from holdfast.core.scope import ROOT, Scope
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -109,7 +109,7 @@ class Caller:
     sudo: whether the policies give "sudo" on the path that is asked for.
     scope: the namespace that the token belongs to.
     token: what the core keeps of the token, for its own engines only.
-    facts: what texts may say of them (`identity_templates.py`).
+    facts: what texts may say of them (`helpers/identity_templates.py`).
     """
 
     accessor: str = field(default="", repr=False)

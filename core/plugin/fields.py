@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from holdfast.proto.durations import parse_seconds
+from holdfast.common.durations import parse_seconds
 from holdfast.proto.errors import InvalidArgument
 
 INTEGER_MAX = 2**63 - 1

@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
+from holdfast.common import json_codec
 from holdfast.core.plugin import Field, Object, Text, Texts
 from holdfast.core.plugin.fields import schema_of
 from holdfast.core.request import PATH_BYTES_MAX
-from holdfast.proto import json_codec
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name
 

@@ -10,22 +10,22 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core import response_codec
+from holdfast.common import json_codec
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
-from holdfast.core.mounts import mount_table
+from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.policy.conditions import Factor
 from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Request
-from holdfast.core.router import Paths, SystemMount
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import Known, named, tokens_prefix
 from holdfast.core.tokens.store import end_of, entry_at, from_bound
 from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
-from holdfast.proto import json_codec
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.decoding import decode_record
 from holdfast.storage.transaction import Transaction

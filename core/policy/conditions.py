@@ -23,10 +23,10 @@ from datetime import datetime, timedelta
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from holdfast.common.hcl import Body, Value, refuse
 from holdfast.core.plugin import Duration
 from holdfast.core.plugin.forms import contained
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.hcl import Body, Value, refuse
 
 APPROVAL_S = 86_400
 """How long a request waits for approval where its rule does not say."""

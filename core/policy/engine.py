@@ -6,9 +6,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import identity_prefix, policies_of
-from holdfast.core.paths import split
+from holdfast.core.mounts.paths import split
+from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -35,12 +38,9 @@ from holdfast.core.policy.store import (
     policy_text,
 )
 from holdfast.core.policy.templates import EntityPolicies
-from holdfast.core.router import Paths, SystemMount
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import ROOT_POLICY, Known, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.proto.errors import InvalidArgument, NotFound
-from holdfast.proto.hcl import TEXT_BYTES_MAX, plain
 from holdfast.storage.transaction import Transaction
 
 PATHS_MAX = 256

@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 
-from holdfast.core.call import Admitted, Call
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.codes import from_headers
 from holdfast.core.identity.mfa.logins import WRONG
 from holdfast.core.identity.mfa.settings import Method, Standing
+from holdfast.core.pipeline.call import Admitted, Call
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.policy.acl import Decision
 from holdfast.core.policy.approvals import Waiting, defer

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holdfast.core.scope import Scope
+from holdfast.core.mounts.scope import Scope
 
 DEFAULT_POLICY = "default"
 """The policy that every token has unless it is made without. It can be changed and not deleted."""

@@ -11,13 +11,13 @@ from typing import TypeVar
 
 import msgspec
 
+from holdfast.common.hcl import Body, Item, Misplaced, parse, plain, refuse
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import all_names
 from holdfast.core.policy.store import encode_policy, policy_name, policy_text
-from holdfast.core.router import SystemMount
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
-from holdfast.proto.hcl import Body, Item, Misplaced, parse, plain, refuse
 from holdfast.storage.transaction import Transaction
 
 LENGTH_MIN, LENGTH_MAX = 4, 100

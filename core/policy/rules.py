@@ -12,13 +12,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.common.hcl import Body, Item, Lines, Misplaced, Value, parse, refuse
 from holdfast.core.plugin import Duration
 from holdfast.core.policy import conditions, templates
 from holdfast.core.policy.conditions import Conditions
 from holdfast.core.policy.templates import Template
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.hcl import Body, Item, Lines, Misplaced, Value, parse, refuse
 
 RULES_MAX = 10_000
 """How many rules a policy may hold."""

@@ -15,13 +15,13 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, Granted, Reason
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import ROOT_POLICY, Known
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -66,7 +66,7 @@ path "identity/entity/name/{{identity.entity.name}}" {
   capabilities = ["read"]
 }
 
-# With other applications: log in to them, see docs/oidc-provider.md.
+# With other applications: log in to them, see docs/auth-methods/oidc-provider.md.
 path "identity/oidc/provider/+/authorize" {
   capabilities = ["read", "update"]
 }

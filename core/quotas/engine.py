@@ -9,15 +9,15 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from holdfast.core.mounts import AUTH_PREFIX
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import AUTH_PREFIX
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.forms import PathPattern, PathPatterns
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import QUOTAS_NAME, RULES_NAME
 from holdfast.core.quotas.rules import RULES_MAX, Config, LeaseCount, Quotas, R, RateLimit
-from holdfast.core.router import SystemMount
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 RATE_MAX = 1_000_000_000.0

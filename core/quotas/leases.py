@@ -14,12 +14,12 @@ from collections.abc import Callable
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces
 from holdfast.core.quotas.lease_counts import LeaseCounts, LeaseReservation, Place
 from holdfast.core.quotas.limiter import rules_path
 from holdfast.core.quotas.rules import LeaseCount, Quotas, Rules
-from holdfast.core.record_cache import CachedRecords
-from holdfast.core.scope import Scope
+from holdfast.core.reads.record_cache import CachedRecords
 from holdfast.proto.errors import NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction

@@ -14,11 +14,11 @@ from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
 from holdfast.core.quotas.token_buckets import Buckets, Limit
 from holdfast.core.request import Request
-from holdfast.core.scope import ROOT, Scope
 from holdfast.proto.errors import Overloaded
 from holdfast.storage.transaction import Transaction
 

@@ -13,10 +13,10 @@ import base64
 
 import msgspec
 
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.records import find
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import create_token

@@ -19,8 +19,8 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
-from holdfast.core.scope import Scope
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import Known, end_of
 from holdfast.proto.errors import Corruption, FailedPrecondition

@@ -22,7 +22,7 @@ from holdfast.core.plugin import (
     TokenType,
 )
 from holdfast.core.plugin.forms import Metadata, Policies
-from holdfast.core.plugin.token_params import type_of
+from holdfast.core.plugin.helpers.token_params import type_of
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.tokens import roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens

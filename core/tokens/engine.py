@@ -10,7 +10,8 @@ import msgspec
 
 from holdfast.core.identity import identity_prefix, refresh_groups
 from holdfast.core.logins.token_issue import bounds
-from holdfast.core.mounts import MOUNTS_NAME, Mount, MountTable
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
 from holdfast.core.plugin import (
     Duration,
     Engine,
@@ -29,7 +30,6 @@ from holdfast.core.plugin.forms import After, common
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import DEFAULT_POLICY
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import store, token_scope
 from holdfast.core.tokens.access_keys import create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens

@@ -21,9 +21,9 @@ from holdfast.core.plugin import (
     StorageView,
 )
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.token_params import TOKEN_FIELDS
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, smaller
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.decoding import FORMAT

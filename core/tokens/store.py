@@ -9,10 +9,10 @@ child/<hash>/<hash>      empty: the second token was made with the first, and en
 access-key/<name>        what signs requests in place of the token (`access_keys.py`)
 ended/<hash>             empty: the token was revoked, and what it left is to be cleared away (`leases/ended_tokens.py`)
 
-All of it under `local/token/` (see `scope.py` for other namespaces): tokens belong to one cluster and one namespace. An
-accessor names a token, to look it up or revoke it, and cannot be used in its place. A token is valid while it and every
-token above it are there and have not ended. Revoking one therefore ends all below it at once, however many there are;
-what is left of them is swept up later.
+All of it under `local/token/` (see `mounts/scope.py` for other namespaces): tokens belong to one cluster and one
+namespace. An accessor names a token, to look it up or revoke it, and cannot be used in its place. A token is valid
+while it and every token above it are there and have not ended. Revoking one therefore ends all below it at once,
+however many there are; what is left of them is swept up later.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
-from holdfast.core.plugin.keyed_hash import KeyedHash
+from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.core.plugin.names import scan
-from holdfast.core.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unauthenticated, Unavailable
 

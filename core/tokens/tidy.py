@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from datetime import datetime
 
-from holdfast.core.making_way import make_way
+from holdfast.core.background.throttle import make_way
 from holdfast.core.plugin import StorageView
 from holdfast.core.tokens import store
 from holdfast.core.tokens.store import Known

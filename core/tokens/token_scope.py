@@ -4,8 +4,8 @@ a token's holder is."""
 from __future__ import annotations
 
 from holdfast.core.identity import given_by
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.scope import Scope
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.proto.errors import PermissionDenied

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol
 
-from holdfast.core.call import Admitted
+from holdfast.core.pipeline.call import Admitted
 from holdfast.core.plugin import StorageView
 from holdfast.core.request import Operation
 from holdfast.storage.transaction import Transaction

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.approvals import waiting_in
-from holdfast.core.router import SystemMount
 from holdfast.core.tokens import Known, by_token, named, tokens_prefix
 from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped, wrapping_prefix

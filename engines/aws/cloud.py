@@ -18,10 +18,10 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, Root
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
-from holdfast.proto.tls import describe_failure
 
 _CONNECT_S, _READ_S = 5, 10
 

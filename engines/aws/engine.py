@@ -22,15 +22,15 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
-    usernames,
 )
 from holdfast.core.plugin.acting import ActContext, Threads
-from holdfast.core.plugin.due import do_first_due
+from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.due_index import do_first_due
+from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.times import go_duration
-from holdfast.core.plugin.web import check_url
 from holdfast.engines.aws.cloud import Cloud, Token
 from holdfast.engines.aws.records import (
     ASSUMED,

@@ -4,7 +4,7 @@ config/root          whom the engine asks AWS as (`Root`)
 config/lease         how long users live (`Lease`)
 roles/<name>         what keys are like (`Role`)
 static-roles/<name>  a user whose key is changed by time (`StaticRole`)
-due/<slot>/<what>    see `core/plugin/due.py`
+due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Self
 
 import msgspec
 
-from holdfast.core.plugin.rotation import Rotated
+from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
 

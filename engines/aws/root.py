@@ -14,7 +14,7 @@ import msgspec
 
 from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
 from holdfast.core.plugin.acting import ACT_S, LATE_S, ActContext, Deadline, Threads
-from holdfast.core.plugin.due import due_at, succeeds
+from holdfast.core.plugin.helpers.due_index import due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.aws.cloud import Cloud, Key

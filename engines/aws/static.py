@@ -22,9 +22,9 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    static_roles,
 )
 from holdfast.core.plugin.acting import ActContext, Deadline, Threads
+from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.times import rfc3339_of

@@ -31,7 +31,7 @@ class Target:
 class Driver(Protocol):
     """A kind of database. Its statements stand in for those that a role does not have.
 
-    username_template: see `core/plugin/usernames.py`. renewal, rotation: with placeholders."""
+    username_template: see `core/plugin/helpers/credentials/usernames.py`. renewal, rotation: with placeholders."""
 
     username_template: str
     renewal: str

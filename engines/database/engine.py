@@ -26,11 +26,11 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
-    usernames,
 )
 from holdfast.core.plugin.acting import ACT_S, ActContext, Deadline, NothingDone
-from holdfast.core.plugin.due import do_first_due
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.due_index import do_first_due
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.database.driver import filled, shown

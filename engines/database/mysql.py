@@ -12,10 +12,10 @@ from urllib.parse import parse_qs
 import pymysql
 from pymysql.constants import CLIENT
 
+from holdfast.common.tls import client_context, describe_failure
 from holdfast.core.plugin.acting import ACT_S, Deadline, NothingDone, Threads
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
-from holdfast.proto.tls import client_context, describe_failure
 
 _URL = re.compile(r"(?P<user>[^:]*):(?P<password>.*)@tcp\((?P<address>[^()]+)\)/(?P<database>[^?]*)(?:\?(?P<more>.*))?")
 

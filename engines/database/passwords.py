@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.usernames import random_text
 from holdfast.engines.database.driver import QUOTED
 from holdfast.engines.database.records import Config
 

@@ -3,7 +3,7 @@
 config/<name>        a connection (`Config`)
 roles/<name>         how users are made (`Role`)
 static-roles/<name>  a user whose password is changed by time (`StaticRole`)
-due/<slot>/<what>    see `core/plugin/due.py`
+due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, ClassVar, TypeVar
 import msgspec
 
 from holdfast.core.plugin import Field, StorageView, records
-from holdfast.core.plugin.rotation import Rotated
+from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.engines.database.driver import Target
 from holdfast.proto.errors import InvalidArgument
 

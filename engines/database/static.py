@@ -19,10 +19,9 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    schedule,
-    static_roles,
 )
 from holdfast.core.plugin.acting import Deadline
+from holdfast.core.plugin.helpers.credentials import schedule, static_roles
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339_of

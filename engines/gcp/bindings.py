@@ -13,10 +13,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from holdfast.common.hcl import Body, Misplaced, parse, plain, refuse
 from holdfast.core.plugin import Text
-from holdfast.core.plugin.web import quoted
+from holdfast.core.plugin.helpers.http_json import quoted
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.hcl import Body, Misplaced, parse, plain, refuse
 
 Bindings = dict[str, list[str]]
 

@@ -22,13 +22,13 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.acting import ACT_S, LATE_S, ActContext, Deadline, Threads
-from holdfast.core.plugin.due import do_first_due, succeeds
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.helpers.due_index import do_first_due, succeeds
+from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.web import check_url
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.accounts import Accounts
 from holdfast.engines.gcp.google import Asker, Google

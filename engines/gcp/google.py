@@ -19,7 +19,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
-from holdfast.core.plugin.web import Answer, Refused, Server, quoted
+from holdfast.core.plugin.helpers.http_json import Answer, Refused, Server, quoted
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.keys import Credentials, fingerprint, grant, project_of
 from holdfast.proto.errors import Unavailable

@@ -27,8 +27,8 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_and_certificates
 from cryptography.x509.oid import NameOID
 
-from holdfast.core.plugin import private_keys
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
+from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
 JSON_FILE, PKCS12_FILE = "TYPE_GOOGLE_CREDENTIALS_FILE", "TYPE_PKCS12_FILE"

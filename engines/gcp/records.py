@@ -5,7 +5,7 @@ roleset/<name>                a service account that is made, and what may be as
 static-account/<name>         the same for one that was there before
 impersonated-account/<name>   one that tokens are asked for as the engine (`Impersonated`)
 doomed/<id>                   what is to be removed, unless it is stored above by then (`Doomed`)
-due/<slot>/<what>             see `core/plugin/due.py`
+due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.due import due_at
+from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.gcp.google import ENDPOINT, EVERYTHING, Asker
 from holdfast.engines.gcp.keys import Credentials

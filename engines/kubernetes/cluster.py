@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
-from holdfast.core.plugin.web import Server, quoted
+from holdfast.core.plugin.helpers.http_json import Server, quoted
 from holdfast.engines.kubernetes.manifests import selects
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 

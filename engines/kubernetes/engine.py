@@ -26,15 +26,15 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
-    usernames,
 )
 from holdfast.core.plugin.acting import ActContext, Threads
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.http_json import check_url, trust_of
+from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.merging import changes, completed
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.web import check_url, trust_of
 from holdfast.engines.kubernetes.cluster import CLUSTER_ROLE, ROLE, Account, Cluster, Config, traces
 from holdfast.engines.kubernetes.manifests import Rules, Selector, rules_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound

@@ -7,7 +7,7 @@ import base64
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
-from holdfast.core.plugin.sealed_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
+from holdfast.core.plugin.helpers.crypto.encrypted_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
 from holdfast.engines.kv.details import all_details
 from holdfast.engines.kv.records import DELETED, body_of, load_to_change, not_found, remove, secret_of
 from holdfast.engines.kv.secret import Secret

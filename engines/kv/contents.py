@@ -17,10 +17,10 @@ import enum
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.common.json_codec import loads, parse_object
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.json_data import encode_data
+from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.json_codec import loads, parse_object
 
 VALUE, VALUE_BASE64 = "value", "value_base64"
 

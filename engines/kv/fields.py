@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
+from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT, Secret
 from holdfast.engines.kv.stages import STAGES_MAX
 from holdfast.proto.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
-from holdfast.proto.json_codec import DATA_BYTES_MAX
 
 VERSIONS_PER_REQUEST_MAX = 1000
 

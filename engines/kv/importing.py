@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from holdfast.common.json_codec import encode
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Response, StorageView, Text
 from holdfast.core.plugin.forms import Objects
 from holdfast.engines.kv.fields import SETTINGS, Moment, settings
@@ -18,7 +19,6 @@ from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.sealing import sealed
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument
-from holdfast.proto.json_codec import encode
 
 VERSION_NUMBER_MAX = 2**31 - 1
 

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.json_data import encode_data, parse_data
+from holdfast.core.plugin.helpers.json_data import encode_data, parse_data
 from holdfast.engines.kv.fields import PAGE
 from holdfast.engines.kv.listing import Lister
 from holdfast.proto.errors import Corruption, InvalidArgument, NotFound

@@ -18,6 +18,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.json_codec import is_expensive
 from holdfast.core.plugin import HandlerContext, StorageView, StoredJson, StoredMember
 from holdfast.engines.kv import accesses
 from holdfast.engines.kv.contents import Content, Form
@@ -27,7 +28,6 @@ from holdfast.engines.kv.sealing import opened
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import Corruption, FailedPrecondition, NotFound
-from holdfast.proto.json_codec import is_expensive
 
 SECRET_ID_BYTES = 16
 

@@ -13,12 +13,13 @@ from typing import Any
 import msgspec
 import structlog
 
+from holdfast.common.json_codec import encode
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.acting import LATE_S, Deadline, NothingDone, Threads
-from holdfast.core.plugin.due import due_at, first_due
+from holdfast.core.plugin.helpers.due_index import due_at, first_due
+from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.web import Server
 from holdfast.engines.kv.contents import VALUE, Content, Form
 from holdfast.engines.kv.random_password import RULES, password_of
 from holdfast.engines.kv.records import body_of, drop, read_settings, secret_of
@@ -28,7 +29,6 @@ from holdfast.engines.kv.rotators import DATABASES, HTTP, Rotator, find_rotator
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
-from holdfast.proto.json_codec import encode
 
 STEP_S = 8.0
 """How long a step may take, in seconds."""

@@ -1,7 +1,7 @@
 """Rotation: a secret's value changed by time or when somebody asks, in the four steps of AWS Secrets Manager.
 
 rotation/<secret id>   a `Rotation`, for secrets that were ever set up for it
-due/...                see `core/plugin/due.py`
+due/...                see `core/plugin/helpers/due_index.py`
 
 Requests set it up and begin it; `rotating.py` carries it out. The record is not the secret's own, since a rotator of
 somebody else's changes the secret while a step is under way.
@@ -16,8 +16,9 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Response, StorageView, Text, schedule
-from holdfast.core.plugin.due import SLOT_S, due_at
+from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.helpers.credentials import schedule
+from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.kv.records import load, load_to_change, not_found, store

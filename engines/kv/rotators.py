@@ -12,9 +12,9 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.names import names_in
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.web import check_url, trust_of
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 FOLDER = "rotators"

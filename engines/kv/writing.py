@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
-from holdfast.core.plugin.json_data import encode_data
+from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.engines.kv.contents import Content, Form, content_of
 from holdfast.engines.kv.details import chosen, secret_details, version_details
 from holdfast.engines.kv.fields import check_options, secret_data, settings

@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
-from holdfast.core.plugin.directory import open_connection
+from holdfast.core.plugin.helpers.ldap import open_connection
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
-from holdfast.proto.tls import describe_failure
 
 SCHEMAS = ("openldap", "ad", "racf")
 

@@ -23,17 +23,17 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    usernames,
 )
 from holdfast.core.plugin.acting import ActContext, Deadline, NothingDone, Threads
-from holdfast.core.plugin.due import do_first_due
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
+from holdfast.core.plugin.helpers.due_index import do_first_due
+from holdfast.core.plugin.helpers.http_json import trust_of
+from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.merging import changes, completed
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.rotation import RootRotation
-from holdfast.core.plugin.web import trust_of
 from holdfast.engines.ldap import ldif
 from holdfast.engines.ldap.directory import SCHEMAS, Directory
 from holdfast.engines.ldap.library import Libraries

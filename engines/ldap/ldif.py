@@ -15,7 +15,7 @@ from typing import NoReturn
 
 import msgspec
 
-from holdfast.core.plugin import usernames
+from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.proto.errors import InvalidArgument
 
 _LINE = re.compile(r"(?P<name>[A-Za-z][A-Za-z0-9.;-]*):(?P<kind>[:<]?) *(?P<value>.*)", re.DOTALL)

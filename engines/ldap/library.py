@@ -27,10 +27,10 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.acting import LATE_S, ActContext, Threads
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers.credentials.managed_accounts import leave, manage
+from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.managed import leave, manage
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.usernames import random_text
 from holdfast.engines.ldap.directory import Directory
 from holdfast.engines.ldap.records import (
     LENT,

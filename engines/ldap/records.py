@@ -5,8 +5,8 @@ role/<name>          how accounts are made (`Role`)
 static-role/<name>   an account whose password is changed by time (`StaticRole`)
 library/<name>       accounts that are lent (`Library`)
 lent/<account>       who has one of them (`Lent`); the account's name is hashed, since it may hold anything
-managed/<account>    what changes the password of an account: see `core/plugin/managed.py`
-due/<slot>/<what>    see `core/plugin/due.py`
+managed/<account>    what changes the password of an account: see `core/plugin/helpers/credentials/managed_accounts.py`
+due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from typing import Self
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.directory import Place
+from holdfast.core.plugin.helpers.credentials.rotation import Rotated
+from holdfast.core.plugin.helpers.credentials.usernames import random_text
+from holdfast.core.plugin.helpers.ldap import Place
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.rotation import Rotated
-from holdfast.core.plugin.usernames import random_text
 from holdfast.proto.errors import FailedPrecondition
 
 CONFIG, ROOT, ROLES, STATIC, LIBRARY, LENT = (

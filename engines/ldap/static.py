@@ -16,9 +16,9 @@ from holdfast.core.plugin import (
     PathSpec,
     StorageView,
     Text,
-    static_roles,
 )
 from holdfast.core.plugin.acting import Deadline, Threads
+from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.ldap.directory import Directory

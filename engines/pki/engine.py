@@ -16,7 +16,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.contract import Handler
-from holdfast.core.plugin.hsm import Hsm, NoHsm, destroy_leftover
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext

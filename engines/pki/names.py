@@ -12,7 +12,7 @@ from cryptography import x509
 
 from holdfast.core.plugin import Boolean, Caller, Field, Text, Texts
 from holdfast.core.plugin.forms import matches
-from holdfast.core.plugin.identity_templates import filled
+from holdfast.core.plugin.helpers.identity_templates import filled
 from holdfast.engines.pki.certificates import Names, Subject
 from holdfast.engines.pki.role import SUBJECT, Role
 from holdfast.proto.errors import InvalidArgument

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin.acting import Deadline, in_order
-from holdfast.core.plugin.web import Server, quoted
+from holdfast.core.plugin.helpers.http_json import Server, quoted
 from holdfast.proto.errors import FailedPrecondition
 
 _ADMINISTRATOR = "administrator"

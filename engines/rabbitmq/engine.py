@@ -13,6 +13,7 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from holdfast.common import json_codec
 from holdfast.core.plugin import (
     Act,
     Boolean,
@@ -26,16 +27,15 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    usernames,
 )
 from holdfast.core.plugin.acting import ActContext, Threads
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.web import check_url, trust_of
 from holdfast.engines.rabbitmq.broker import Broker, Connection, Role
-from holdfast.proto import json_codec
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 CONNECTION, LEASE = "config/connection", "config/lease"

@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Caller, Duration, Field, Text, Texts
 from holdfast.core.plugin.forms import Metadata
-from holdfast.core.plugin.identity_templates import filled
+from holdfast.core.plugin.helpers.identity_templates import filled
 from holdfast.engines.ssh.keys import ALGORITHMS, Lengths
 from holdfast.proto.errors import InvalidArgument
 

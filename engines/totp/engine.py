@@ -25,7 +25,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.totp import ALGORITHMS, Key, check_name, from_url, secret_of
+from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
 
 QR_PIXELS_MAX = 2000

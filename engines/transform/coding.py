@@ -10,8 +10,8 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.plugin import Base64, Duration, Field, HandlerContext, Response, StorageView, Text
-from holdfast.core.plugin.batches import answer
 from holdfast.core.plugin.forms import Metadata, matches
+from holdfast.core.plugin.helpers.batches import answer
 from holdfast.core.plugin.records import find
 from holdfast.engines.transform import templates, tokens
 from holdfast.engines.transform.ff1 import Ff1

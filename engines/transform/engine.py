@@ -20,9 +20,9 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.batches import with_batch
-from holdfast.core.plugin.due import first_due
 from holdfast.core.plugin.forms import Metadata, matches
+from holdfast.core.plugin.helpers.batches import with_batch
+from holdfast.core.plugin.helpers.due_index import first_due
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save

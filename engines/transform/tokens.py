@@ -13,7 +13,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.due import due_at
+from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.transform.records import Key, Transformation
 from holdfast.proto.errors import Corruption, InvalidArgument

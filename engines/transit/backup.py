@@ -15,8 +15,10 @@ import msgspec
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from holdfast.core.plugin import MALFORMED, private_keys
-from holdfast.core.plugin.key_attributes import Attributes
+from holdfast.common import json_codec
+from holdfast.core.plugin import MALFORMED
+from holdfast.core.plugin.helpers.crypto import private_keys
+from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.key_types import (
@@ -33,7 +35,6 @@ from holdfast.engines.transit.key_types import (
     read_private,
 )
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Moment, Version
-from holdfast.proto import json_codec
 from holdfast.proto.errors import InvalidArgument
 
 _NUMBERS = {

@@ -10,9 +10,10 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from holdfast.core.plugin import HandlerContext, Integer, Response, StorageView, Text, remote_keys
-from holdfast.core.plugin.hsm import Hsm
-from holdfast.core.plugin.key_attributes import SIGN
+from holdfast.core.plugin import HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.helpers.crypto import remote_keys
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.key_attributes import SIGN
 from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import sign as sign_by_hsm
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key

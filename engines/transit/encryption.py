@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Integer, Operation, Response, StorageView, Text
-from holdfast.core.plugin import key_attributes as attributes
-from holdfast.core.plugin.batches import PARTIAL_FAILURE, answer, answer_with_status, with_batch
-from holdfast.core.plugin.hsm import Hsm
+from holdfast.core.plugin.helpers.batches import PARTIAL_FAILURE, answer, answer_with_status, with_batch
+from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import PADDINGS, Cipher, cipher
 from holdfast.engines.transit.hsm_cipher import HsmCipher

@@ -9,13 +9,13 @@ import structlog
 
 from holdfast.core.plugin import Field, Operation, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.contract import Handler
-from holdfast.core.plugin.hsm import Hsm, NoHsm, destroy_leftover
-from holdfast.core.plugin.jose import USE
-from holdfast.core.plugin.key_attributes import OPERATIONS
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
+from holdfast.core.plugin.helpers.crypto.jose import USE
+from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
+from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
+from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.plugin.names import PAGING, scan
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.recovery_rules import RULES_PATH
-from holdfast.core.plugin.tool_paths import TOOL_PATHS
 from holdfast.engines.transit import (
     certificates,
     encryption,

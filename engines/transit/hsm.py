@@ -1,5 +1,5 @@
 """Keys in a hardware security module: made there, used there, and named by the version that is stored. See also
-`core/plugin/hsm.py`."""
+`core/plugin/helpers/crypto/hsm.py`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.acting import Act, ActContext
-from holdfast.core.plugin.hsm import (
+from holdfast.core.plugin.helpers.crypto.hsm import (
     ID_BYTES,
     LEFTOVER,
     TAKEN_S,
@@ -21,7 +21,7 @@ from holdfast.core.plugin.hsm import (
     leave,
     public_of_new,
 )
-from holdfast.core.plugin.jose import from_jws
+from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import TYPES, Family, KeyType, import_form, public_of

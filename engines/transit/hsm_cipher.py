@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from holdfast.core.plugin import Compute
-from holdfast.core.plugin.hsm import Hsm, label_of
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of
 from holdfast.engines.transit.ciphers import NONCE_BYTES, PKCS1, Cipher, cipher, refuse_padding
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import InvalidArgument

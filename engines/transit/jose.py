@@ -17,10 +17,11 @@ from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import CBC
 from cryptography.hazmat.primitives.padding import PKCS7
 
-from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView, jose
-from holdfast.core.plugin.hsm import Hsm
-from holdfast.core.plugin.jose import BLOCK_BYTES, NONCE_BYTES, TAG_BYTES
-from holdfast.core.plugin.key_attributes import DECRYPT, ENCRYPT, OPERATIONS, SIGN, UNWRAP, VERIFY, WRAP
+from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.helpers.crypto import jose
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.jose import BLOCK_BYTES, NONCE_BYTES, TAG_BYTES
+from holdfast.core.plugin.helpers.crypto.key_attributes import DECRYPT, ENCRYPT, OPERATIONS, SIGN, UNWRAP, VERIFY, WRAP
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import cbc_key
 from holdfast.engines.transit.hsm import use as use_hsm

@@ -15,7 +15,8 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, mlkem, rsa
 
-from holdfast.core.plugin import Compute, private_keys
+from holdfast.core.plugin import Compute
+from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
 HMAC_BYTES_MIN, HMAC_BYTES_MAX = 32, 512

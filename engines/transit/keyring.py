@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin.key_attributes import Attributes
+from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.engines.transit.key_types import TYPES, KeyType
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 

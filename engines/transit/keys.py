@@ -6,8 +6,8 @@ import base64
 from typing import Any
 
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.core.plugin.names import names_in
-from holdfast.core.plugin.recovery_rules import check_unprotected
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem

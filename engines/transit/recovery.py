@@ -12,10 +12,10 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView
-from holdfast.core.plugin.key_attributes import unix_s
+from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
+from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.recovery_rules import rules
 from holdfast.engines.transit import store
 from holdfast.engines.transit.keyring import Key
 from holdfast.engines.transit.showing import shown

@@ -7,7 +7,7 @@ import base64
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
-from holdfast.core.plugin.sealed_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
+from holdfast.core.plugin.helpers.crypto.encrypted_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
 from holdfast.engines.transit import store
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.engines.transit.making import check_restorable

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.core.plugin import version_ids
-from holdfast.core.plugin.key_attributes import Attributes, unix_s
+from holdfast.core.plugin.helpers import version_ids
+from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes, unix_s
 from holdfast.engines.transit.key_types import Family, public_key, public_pem
 from holdfast.engines.transit.keyring import Key
 

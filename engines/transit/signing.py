@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Response, StorageView, Text
-from holdfast.core.plugin import key_attributes as attributes
-from holdfast.core.plugin.batches import answer, with_batch
-from holdfast.core.plugin.hsm import Hsm
+from holdfast.core.plugin.helpers.batches import answer, with_batch
+from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import signing_seed
 from holdfast.engines.transit.encryption import CONTEXT, DATA_BYTES_MAX, KEY_VERSION, split

@@ -4,7 +4,7 @@ keys/<name>              what may be known of it (`keyring.Key`)
 material/<id>/<version>  the secrets of a version (`keyring.Material`)
 deleted/<name>           a key that was deleted and can be brought back (`recovery.py`)
 due/<hour>/<name>        there when it is to be rotated by itself in that hour, counted from 1970
-hsm-leftover/…           what is to be destroyed in the hardware security module (`core/plugin/hsm.py`)
+hsm-leftover/…           what is to be destroyed in the hardware security module (`core/plugin/helpers/crypto/hsm.py`)
 config/no-upsert         there when encrypting under a name that has no key makes none
 wrapping                 the private key that what is imported is wrapped for, once it was asked for
 
@@ -20,7 +20,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, StorageView
-from holdfast.core.plugin.hsm import label_of, leave
+from holdfast.core.plugin.helpers.crypto.hsm import label_of, leave
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
 

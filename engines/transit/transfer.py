@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView, Text
-from holdfast.core.plugin.hsm import Hsm
-from holdfast.core.plugin.recovery_rules import check_unprotected
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.engines.transit import backup, store
 from holdfast.engines.transit.encryption import CONTEXT
 from holdfast.engines.transit.hsm import make as make_in_hsm

@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView
-from holdfast.core.plugin import key_attributes as attributes
-from holdfast.core.plugin.hsm import Hsm
-from holdfast.core.plugin.key_attributes import Attributes
+from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
+from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import PAGING, names_in, paced
-from holdfast.core.plugin.recovery_rules import rules
 from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import make as make_in_hsm
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private

@@ -16,7 +16,8 @@ from uuid import UUID
 
 import msgspec
 
-from holdfast.core.idempotency import RETRY_AGE_MS_MAX
+from holdfast.common.json_codec import dumps
+from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.request import Operation, RequestId
 from holdfast.core.tokens.access_keys import Signer
 from holdfast.gateways.asgi import Receive, Scope, Send
@@ -40,7 +41,6 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
-from holdfast.proto.json_codec import dumps
 
 TARGET = b"x-amz-target"
 
@@ -162,7 +162,9 @@ class AwsGateway:
         await self._renew(said.key_id, signer, call)
         serve = _SERVED.get(_operation(scope))
         if serve is None:
-            raise refused("UnknownOperationException", "there is no such operation: see docs/aws.md")
+            raise refused(
+                "UnknownOperationException", "there is no such operation: see docs/reference/aws-secrets-manager.md"
+            )
         return Answer(await serve(Account(self._handle, call, self._places, body, now)))
 
     async def _renew(self, key_id: str, signer: Signer, call: Call) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 
+from holdfast.common.json_codec import dumps
 from holdfast.core.request import Operation
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.azure import certificates, keys, login, secrets
@@ -20,7 +21,6 @@ from holdfast.gateways.common.call import Call, address_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.proto.errors import HoldfastError, Unauthenticated
-from holdfast.proto.json_codec import dumps
 
 _SERVED: Mapping[str, Callable[[Vault], Awaitable[Answer]]] = {
     "keys": keys.serve,

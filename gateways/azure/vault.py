@@ -68,7 +68,7 @@ class Vault:
 
 def nowhere() -> Unimplemented:
     """For what Azure has and this gateway lacks, or neither has."""
-    return Unimplemented("nothing is served here by this method: see what works in docs/azure.md")
+    return Unimplemented("nothing is served here by this method: see what works in docs/reference/azure-key-vault.md")
 
 
 def is_last(found: int, limit: int) -> bool:

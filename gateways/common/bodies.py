@@ -7,9 +7,10 @@ from typing import TypeVar
 
 import msgspec
 
-from holdfast.core.idempotency import start_deadline
+from holdfast.common import json_codec
+from holdfast.core.background.worker_pool import WorkerPool
+from holdfast.core.pipeline.idempotency import start_deadline
 from holdfast.core.request import Operation, Request, Response
-from holdfast.core.worker_pool import WorkerPool
 from holdfast.gateways.asgi import Receive
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.interceptor import Intake
@@ -19,7 +20,6 @@ from holdfast.gateways.common.limits import (
     UNAUTHENTICATED_BYTES_MAX,
     UNAUTHENTICATED_ESCAPES_MAX,
 )
-from holdfast.proto import json_codec
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 T = TypeVar("T")

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from holdfast.core.idempotency import RETRY_AGE_MS_MAX
+from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import SETTLING, Fatal, HoldfastError, NoLeader, OutcomeUnknown
 

@@ -13,7 +13,7 @@ import msgspec
 
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.save import Made, SnapshotMaker
-from holdfast.core.actions import Waits
+from holdfast.core.pipeline.node_operations import Waits
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.request import Request, Response
 

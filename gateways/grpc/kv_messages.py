@@ -11,6 +11,7 @@ from typing import Any
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from holdfast.common.json_codec import dumps
 from holdfast.core.request import Operation, Request, StoredJson
 from holdfast.core.watch import WATCHED_MAX, Changed, Heartbeat, Message, Standing
 from holdfast.engines.kv.changes import ChangeKind, SecretChange
@@ -18,7 +19,6 @@ from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.validation import check_folder, check_mount, check_path
 from holdfast.proto.errors import HoldfastError, InvalidArgument
-from holdfast.proto.json_codec import dumps
 from holdfast.proto.v1 import kv_pb2 as pb
 
 # KvService.Watch and core's watches: the request and the messages of one in the form of the other.

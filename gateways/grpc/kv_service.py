@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.json_codec import parse_object
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
@@ -28,7 +29,6 @@ from holdfast.gateways.grpc import kv_messages
 from holdfast.gateways.grpc.frames import Encoded
 from holdfast.gateways.grpc.rpc import rpc, streaming_rpc
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound
-from holdfast.proto.json_codec import parse_object
 from holdfast.proto.v1 import kv_pb2 as pb
 
 CAS_MAX = 2**63 - 1

@@ -6,13 +6,13 @@ from __future__ import annotations
 import base64
 from collections.abc import Awaitable, Callable
 
+from holdfast.common.json_codec import dumps, parse_object
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.bodies import BodyParser
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.validation import check_logical_path
 from holdfast.gateways.grpc.rpc import wrapping_rpc
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.json_codec import dumps, parse_object
 from holdfast.proto.v1 import logical_pb2 as pb
 
 _OPERATIONS = {

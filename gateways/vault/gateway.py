@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
-from holdfast.core.mounts import NO_ROUTE
+from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body

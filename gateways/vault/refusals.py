@@ -7,8 +7,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.core.mounts import NO_ROUTE
-from holdfast.core.write_path import REFUSED_BY
+from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.pipeline.write_path import REFUSED_BY
 from holdfast.gateways.vault.requests import WRITING
 from holdfast.gateways.vault.responses import NOT_THERE, NOTHING, Answer, encoded
 from holdfast.proto.errors import (

@@ -11,11 +11,11 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
+from holdfast.common.json_codec import parse_object
 from holdfast.core.request import Operation
 from holdfast.gateways.common.call import Call, consistency_of, mfa_of, request_id_of, timeout_of, token_of, wrap_ttl_of
 from holdfast.gateways.common.forms import parse_form, unquote
 from holdfast.proto.errors import InvalidArgument, Unimplemented
-from holdfast.proto.json_codec import parse_object
 
 PREFIX = "/v1/"
 

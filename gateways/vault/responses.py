@@ -7,10 +7,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from holdfast.common.json_codec import dumps
 from holdfast.core.request import Operation, Response, StoredJson
 from holdfast.gateways.vault.differences import as_vault_answers
 from holdfast.gateways.vault.requests import VaultRequest
-from holdfast.proto.json_codec import dumps
 
 JSON = b"application/json"
 

@@ -14,8 +14,8 @@ import msgspec
 
 from holdfast.cluster.replication.records import Epoch, Mode, Site, Standing
 from holdfast.cluster.seal.key_transfer import KeyRequest
+from holdfast.common.tls import client_context
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied, Unavailable
-from holdfast.proto.tls import client_context
 from holdfast.server.config import parse_address
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.decoding import MALFORMED

@@ -10,9 +10,9 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
 from holdfast.cluster.replication.records import Filter, Invitation, Secondary
 from holdfast.cluster.replication.replication import Replication
-from holdfast.core.mounts import MOUNTS_NAME, mount_table
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import MOUNTS_NAME, mount_table
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
-from holdfast.core.scope import ROOT
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction

@@ -8,9 +8,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.core.garbage_collection import scopes_after
-from holdfast.core.making_way import make_way
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
+from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.background.throttle import make_way
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_PATH
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction

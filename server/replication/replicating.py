@@ -15,10 +15,10 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core import tokens
+from holdfast.core.background.garbage_collection import scopes_after
 from holdfast.core.core import Core
-from holdfast.core.garbage_collection import scopes_after
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import NAMESPACES_MAX
-from holdfast.core.router import SystemMount
 from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.config import NodeConfig

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
+from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import Unavailable
-from holdfast.proto.tls import describe_failure
 from holdfast.server.config import ConfigError
 from holdfast.server.snapshots.snapshot_config import S3Settings
 from holdfast.server.snapshots.targets import READ_BYTES, Stored, newest_first, read_name

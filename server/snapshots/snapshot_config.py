@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from holdfast.proto.durations import seconds
+from holdfast.common.durations import seconds
 
 INTERVAL_S_MIN, INTERVAL_S_MAX = 10.0, 366 * 86400.0
 KEEP_MAX = 100_000

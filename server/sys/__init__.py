@@ -5,8 +5,8 @@ Paths, members and answers are those of Vault's API, with members of our own bes
 
 from __future__ import annotations
 
+from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import PathSpec
-from holdfast.core.router import Paths, SystemMount
 
 
 def sys_mount(name: str, help: str, *specs: PathSpec) -> SystemMount:  # noqa: A002

@@ -14,10 +14,10 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus, Member
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.request import Request
-from holdfast.core.router import SystemMount
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,

@@ -20,6 +20,7 @@ from holdfast.cluster.seal.rekey import NewShares, Rekey
 from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -33,7 +34,6 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import go_duration
-from holdfast.core.router import SystemMount
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.proto.errors import Conflict, InvalidArgument
 from holdfast.server.sys import sys_mount

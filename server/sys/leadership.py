@@ -11,10 +11,10 @@ from typing import Any
 
 from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus, PeerProgress, Role
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.core.router import SystemMount
 from holdfast.server.sys import sys_mount
 
 

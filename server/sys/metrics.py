@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, RawBody, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.core.router import SystemMount
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Entry
 from holdfast.proto.errors import NotFound

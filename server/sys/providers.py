@@ -16,10 +16,10 @@ from holdfast.cluster.seal.providers.health import ProviderStatus
 from holdfast.cluster.seal.providers.manager import ProviderManager
 from holdfast.cluster.seal.providers.records import ProviderRecord
 from holdfast.cluster.seal.providers.wraps import ProviderWraps, Spec
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Object, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.core.router import SystemMount
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.forwarding import call_member
 from holdfast.server.sys import sys_mount

@@ -11,10 +11,10 @@ import msgspec
 from holdfast.cluster.raft.autopilot import AutopilotConfig, AutopilotState, ServerState
 from holdfast.cluster.raft.consensus import Consensus, Member, PeerProgress
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Duration, Integer, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import go_duration, rfc3339_of
-from holdfast.core.router import SystemMount
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from holdfast.server.config import parse_address
 from holdfast.server.join.fields import address_of, node_id_of

@@ -16,6 +16,7 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -30,7 +31,6 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.core.router import SystemMount
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token

@@ -17,10 +17,10 @@ from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.health import ProviderStatus
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Integer, Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.core.router import SystemMount
 from holdfast.gateways.common.health import HealthReport
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.sys import sys_mount

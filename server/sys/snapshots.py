@@ -10,10 +10,10 @@ from collections.abc import Sequence
 import msgspec
 
 from holdfast.cluster.snapshot.restore import Restorer
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.core.router import SystemMount
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 from holdfast.server.snapshots.schedule import SnapshotSchedule
 from holdfast.server.sys import sys_mount

@@ -38,7 +38,7 @@ def has_node() -> bool:
 def how_to_install(extras: str) -> str:
     """What to type for a part that is missing."""
     if importlib.util.find_spec("holdfast.server") is None:
-        return f"Replace holdfast-client by holdfast-secrets[{extras}], as docs/install.md says."
+        return f"Replace holdfast-client by holdfast-secrets[{extras}], as docs/getting-started/install.md says."
     return f"Type: pip install 'holdfast-secrets[{extras}]'"
 
 
@@ -51,7 +51,7 @@ def overlap() -> str:
     names = " ".join(sorted(name.replace("_", "-") for name in found))
     return (
         f"{names.replace(' ', ' and ')} are installed in {folder}, and their files overwrite each other. "
-        f"Type: pip uninstall {names}; then install Holdfast again as docs/install.md says."
+        f"Type: pip uninstall {names}; then install Holdfast again as docs/getting-started/install.md says."
     )
 
 

@@ -18,7 +18,7 @@ BLOCK = re.compile(r"<!-- try: demo -->\n```sh\n(.*?)```", re.DOTALL)
 
 @pytest.mark.slow
 def test_the_commands_of_the_operators_pages_work_as_typed(tmp_path: Path) -> None:
-    marked = {page.stem for page in DOCS.glob("*.md") if BLOCK.search(page.read_text())}
+    marked = {page.stem for page in DOCS.rglob("*.md") if BLOCK.search(page.read_text())}
     assert marked == set(PAGES)
     (tmp_path / "admin.hcl").write_text('path "*" { capabilities = ["read", "list"] }\n')
     with running_cluster(1) as running:
@@ -30,7 +30,7 @@ def test_the_commands_of_the_operators_pages_work_as_typed(tmp_path: Path) -> No
             "HOLDFAST_TOKEN": running.token,
         }
         for page in PAGES:
-            for block in BLOCK.findall((DOCS / f"{page}.md").read_text()):
+            for block in BLOCK.findall(next(DOCS.rglob(f"{page}.md")).read_text()):
                 here = re.sub(r"/backups|/var/log/holdfast", str(tmp_path), block)
                 here = re.sub(r"holdfast-\d{4}-\d\d-\d\d\.", "holdfast-$(date +%F).", here)
                 pasted = subprocess.run(

@@ -15,9 +15,10 @@ from holdfast.client import policy_format
 from holdfast.client.agent.template.lexer import TemplateError
 from holdfast.client.agent.template.render import Template
 from holdfast.cluster.peer import frames as peer_frames
+from holdfast.common import durations, hcl, json_codec
 from holdfast.core.audit.hashing import UNAUTHENTICATED, Hasher
 from holdfast.core.identity.oidc import claims
-from holdfast.core.plugin import usernames
+from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.policy import passwords, rules
 from holdfast.engines.gcp import bindings
 from holdfast.engines.kv import resource_policy
@@ -31,7 +32,6 @@ from holdfast.gateways.common import forms
 from holdfast.gateways.grpc import frames as grpc_frames
 from holdfast.gateways.vault import refusals as vault_refusals
 from holdfast.gateways.vault import requests as vault_requests
-from holdfast.proto import durations, hcl, json_codec
 from holdfast.proto.errors import HoldfastError, InvalidArgument, Unauthenticated, Unimplemented
 
 _NOW = datetime(2030, 1, 2, 3, 4, 5, tzinfo=UTC)

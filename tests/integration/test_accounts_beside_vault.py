@@ -15,12 +15,12 @@ from support.rabbitmq_samples import TOPICS, VHOSTS
 from support.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 from support.vault_server import TOKEN, VaultServer, vault_server
 
+from holdfast.common import json_codec
 from holdfast.core.plugin import Engine
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.rabbitmq import RabbitmqEngine
-from holdfast.proto import json_codec
 from holdfast.proto.errors import HoldfastError, NotFound
 
 pytestmark = pytest.mark.slow

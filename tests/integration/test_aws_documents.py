@@ -9,7 +9,7 @@ from support.client_certificates import certificate_of
 from support.instance_documents import message, text_of
 
 from holdfast.auth.aws.documents import verified
-from holdfast.auth.refusals import Refused
+from holdfast.auth.common.rejections import Refused
 
 NEWER = rsa.generate_private_key(65537, 2048)
 

@@ -22,7 +22,7 @@ from support.instance_documents import ACCOUNT, Vouching
 from support.moto_server import REGION, MotoServer, moto_server
 
 from holdfast.auth.aws import AwsMethod
-from holdfast.client.cli.login_aws import signed_request
+from holdfast.client.cli.login.aws import signed_request
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
 OTHERS = "210987654321"

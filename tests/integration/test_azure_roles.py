@@ -1,4 +1,5 @@
-"""The policies that docs/azure.md gives for Azure's roles, each tried by what the role is for and what it is not."""
+"""The policies that docs/reference/azure-key-vault.md gives for Azure's roles, each tried by what the role is for and
+what it is not."""
 
 import re
 from pathlib import Path
@@ -12,7 +13,7 @@ from azure.keyvault.secrets import SecretClient
 from support.azure_clients import AzureClients
 from support.running import Running
 
-PAGE = (Path(__file__).parents[2] / "docs/azure.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/reference/azure-key-vault.md").read_text()
 
 
 def policy_of(role: str) -> str:

@@ -20,8 +20,8 @@ from support.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.vault_server import vault_command
 
 from holdfast.auth.kerberos import KerberosMethod
+from holdfast.common.gssapi import token_for
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
-from holdfast.proto.gssapi import token_for
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ from holdfast.auth import kerberos
 from holdfast.auth.kerberos import Judged, KerberosMethod
 from holdfast.auth.ldap import LdapMethod
 from holdfast.core.logins.lockout import THRESHOLD
-from holdfast.core.plugin.totp import Key, from_url, secret_of
+from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated
 
 PASSWORD = "correct horse"

@@ -14,7 +14,7 @@ from support.vault_server import vault_server
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.cert import CertMethod
-from holdfast.auth.gcp import GcpMethod
+from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.auth.github import GithubMethod
 from holdfast.auth.kerberos import KerberosMethod
 from holdfast.auth.radius import RadiusMethod

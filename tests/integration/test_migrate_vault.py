@@ -20,7 +20,7 @@ from holdfast.client.migration.selection import Selection
 from holdfast.client.migration.target import Target
 from holdfast.client.migration.vault import VaultSource
 
-PAGE = Path(__file__).parents[2] / "docs/migrating.md"
+PAGE = Path(__file__).parents[2] / "docs/getting-started/migrating.md"
 POLICY = 'path "secret/data/web/*" {\n  capabilities = ["read"]\n}\n'
 
 

@@ -9,7 +9,7 @@ from support.command import Holdfast
 from support.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
-from holdfast.client.cli.operator_keys import decode_token
+from holdfast.client.cli.operator.keys import decode_token
 
 ELSEWHERE = "192.0.2.0/24"
 

@@ -1,4 +1,4 @@
-"""The examples of docs/python.md, as they are printed there."""
+"""The examples of docs/reference/python.md, as they are printed there."""
 
 import os
 import re
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from support.running import Running
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/python.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/reference/python.md"
 
 
 def example(name: str) -> str:

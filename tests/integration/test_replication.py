@@ -1,4 +1,4 @@
-"""Two real clusters, and the commands of docs/replication.md as an operator types them."""
+"""Two real clusters, and the commands of docs/operations/replication.md as an operator types them."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from support.running import Running, eventually, own_cluster, running_cluster
 from holdfast.client import errors
 from holdfast.client.replication import promote
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs" / "replication.md").read_text()
+PAGE = (Path(__file__).resolve().parents[2] / "docs/operations/replication.md").read_text()
 
 
 def blocks(name: str) -> str:

@@ -1,4 +1,4 @@
-"""A secondary is revoked and the root key rotated, on real nodes, with the commands of docs/keys.md."""
+"""A secondary is revoked and the root key rotated, on real nodes, with the commands of docs/operations/keys.md."""
 
 from pathlib import Path
 

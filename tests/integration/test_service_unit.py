@@ -47,7 +47,7 @@ def test_its_commands_start_and_reload_a_node(service: configparser.SectionProxy
     with started_cluster(1, prepare) as cluster:
         (node,) = cluster.nodes
         running = subprocess.run(["pidof", "-x", "holdfastd"], capture_output=True, text=True, check=False).stdout
-        assert str(node.pid) in running.split(), "docs/configure.md finds it so"
+        assert str(node.pid) in running.split(), "docs/operations/configure.md finds it so"
         subprocess.run(shlex.split(service["ExecReload"].replace("$MAINPID", str(node.pid))), check=True)
         eventually(lambda: "certificates_reloaded" in node.log_file.read_text(), "the node reads its certificates anew")
         assert node.stop() == 0

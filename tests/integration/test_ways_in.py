@@ -24,7 +24,7 @@ from support.running import Running, eventually
 from support.terminal import typed
 from support.vault_server import vault_command
 
-from holdfast.core.plugin.totp import Key, from_url, secret_of
+from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
 
 PASSWORD = "correct horse battery"
 

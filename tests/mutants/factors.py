@@ -67,7 +67,7 @@ MUTANTS = (
     Mutant(
         "factors_approved_before_the_policy_changed",
         "an approval outlives a stricter policy",
-        "core/admission.py",
+        "core/pipeline/admission.py",
         "            check_leave(call.settled, decisions, operation.value)\n",
         "            pass\n",
         _condition("a_write_happens_when_it_is_approved_and_by_what_holds_then"),

@@ -9,7 +9,7 @@ MUTANTS = (
     Mutant(
         "age_without_suspension",
         "a laptop sends a write again after a night, and it overwrites a newer one",
-        "proto/clock.py",
+        "common/clock.py",
         "    return time.monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)",
         "    return time.monotonic()",
         ("tests/unit/client/test_client_suspension.py::test_a_write_is_not_sent_again_after_a_suspension",),
@@ -57,7 +57,7 @@ MUTANTS = (
     Mutant(
         "standstill_goes_unnoticed",
         "a node that was stopped for long takes writes from its sockets that were done and overwritten meanwhile",
-        "core/suspension.py",
+        "core/background/suspension.py",
         "        if self._seen_s is not None and now_s - self._seen_s > STOOD_S_MIN:\n",
         "        if self._seen_s is not None and now_s - self._seen_s < 0:\n",
         (_ONCE + "a_standstill_is_noticed_whoever_looks_first_and_for_as_long_as_sockets_are_read",),

@@ -54,7 +54,7 @@ MUTANTS = (
     Mutant(
         "permissions_old_path_of_a_mount_is_served",
         "policies on a mount's old path give what was moved away from them",
-        "core/mount_engine.py",
+        "core/mounts/engine.py",
         "    mount = mounts.pop(source, None)\n",
         "    mount = mounts.get(source)\n",
         _MODEL,
@@ -62,7 +62,7 @@ MUTANTS = (
     Mutant(
         "permissions_records_of_a_disabled_mount_stay",
         "what was destroyed with its mount is still on the disks",
-        "core/mount_engine.py",
+        "core/mounts/engine.py",
         "mounts, (*table.dropping, mount.records(ctx.scope)))",
         "mounts, table.dropping)",
         _MODEL,
@@ -110,7 +110,7 @@ MUTANTS = (
     Mutant(
         "permissions_a_decision_on_making_a_secret_allows_changing_it",
         "who may only make secrets overwrites them once a secret of that name was made",
-        "core/admission.py",
+        "core/pipeline/admission.py",
         "            if await self._comes_to(txn, admitted.route, admitted.context) is operation:\n",
         "            if admitted:\n",
         (f"tests/unit/core/test_core_request_path.py::{_KINDS_OF_WRITE}",),
@@ -118,7 +118,7 @@ MUTANTS = (
     Mutant(
         "permissions_a_write_does_not_wait_for_its_audit_entry",
         "somebody changes secrets and nobody can say who",
-        "core/write_path.py",
+        "core/pipeline/write_path.py",
         "            await call.trail.decision()  # which a device may be there for by now that was not before\n",
         "",
         (_UNRECORDED,),
@@ -158,7 +158,7 @@ MUTANTS = (
     Mutant(
         "permissions_preconditions_are_left_out_while_a_revocation_is_on_its_way",
         "a write takes effect behind the revocation of its token",
-        "core/committer.py",
+        "core/pipeline/committer.py",
         "        settled_at = self._consensus.settled(relied_on)\n",
         "        settled_at = self._consensus.settled(())\n",
         _KEPT,
@@ -191,7 +191,7 @@ MUTANTS = (
     Mutant(
         "permissions_refusals_take_no_use",
         "a token for one request is good for any number of guesses",
-        "core/write_path.py",
+        "core/pipeline/write_path.py",
         "                await self._take_a_use(call)\n",
         "                pass\n",
         _MODEL,

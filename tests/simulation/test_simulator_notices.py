@@ -19,7 +19,7 @@ from holdfast.cluster.raft.quorum_contact import QuorumContact
 from holdfast.cluster.raft.reads import ReadRounds
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal.quorum_guard import QuorumWatch, Verdict
-from holdfast.core import idempotency
+from holdfast.core.pipeline import idempotency
 from holdfast.proto.errors import Fatal
 from holdfast.server.disk import DiskRoom
 

@@ -15,7 +15,7 @@ from unittest import mock
 import msgspec
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from holdfast.auth import passwords
+from holdfast.auth.common import passwords
 
 DIFFERENT = 4
 """How many keys of a size a test is given before the first comes again."""

@@ -15,18 +15,18 @@ from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker, AuditEntry, AuditSource
-from holdfast.core.call import Limits
+from holdfast.core.background.housekeeping import Housekeeper
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.core import Core
-from holdfast.core.housekeeping import Housekeeper
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.network.guard import NetworkGuard
-from holdfast.core.periodic import PeriodicWork
+from holdfast.core.pipeline.call import Limits
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request, RequestId, Response
-from holdfast.core.router import SystemMount
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import Sealed, Unavailable
 from holdfast.storage.barrier import Barrier

@@ -23,14 +23,14 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
-from holdfast.core.mounts import mount_table
+from holdfast.core.mounts.catalog import catalog_mounts
+from holdfast.core.mounts.router import MountedEngine
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Base64, Field, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.fields import Object, Text
-from holdfast.core.plugin_catalog import catalog_mounts
-from holdfast.core.router import MountedEngine
-from holdfast.core.scope import ROOT
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.ssh import SshEngine
 from holdfast.engines.totp import TotpEngine

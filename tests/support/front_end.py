@@ -22,8 +22,8 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.audit import AuditBroker
 from holdfast.core.core import Core
+from holdfast.core.mounts.router import SystemMount
 from holdfast.core.quotas.leases import LeaseQuotas
-from holdfast.core.router import SystemMount
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.changes import WatchedSecrets
 from holdfast.engines.kv.engine import KvEngine

@@ -12,7 +12,7 @@ from holdfast.client.local_node import LocalNode
 
 class Once(requests.auth.AuthBase):
     """Has each request take effect once: what is under way while the leader changes is carried over, and not answered
-    with 504 (docs/vault-api.md)."""
+    with 504 (docs/reference/vault-api.md)."""
 
     def __init__(self) -> None:
         self._client, self._numbers = secrets.token_hex(16), itertools.count(1)

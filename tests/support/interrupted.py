@@ -15,9 +15,9 @@ import pytest
 from support.crashing_consensus import CrashingConsensus
 from support.mounted_rig import MountedRig
 
-from holdfast.core import acting
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
+from holdfast.core.pipeline import side_effects as acting
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S, Deadline
 from holdfast.proto.errors import HoldfastError, Unavailable

@@ -10,7 +10,7 @@ from support.core_node import CoreNode
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.housekeeping import Housekeeper
+from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.leases.expiration_manager import BUSY_S, GRACE_S, TICK_S, ExpirationManager
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
@@ -127,7 +127,7 @@ class LeaseRig:
 
     async def lease_records(self) -> int:
         """How many records the leases have; none may be left when all have ended, but for the count of revocations."""
-        from holdfast.core.garbage_collection import remove_below
+        from holdfast.core.background.garbage_collection import remove_below
         from holdfast.storage.transaction import Transaction
 
         txn = Transaction(self.node.consensus, self.node.barrier)

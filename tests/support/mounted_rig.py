@@ -9,8 +9,8 @@ from support.lease_rig import LeaseRig
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.leases.expiration_manager import GRACE_S
-from holdfast.core.periodic import PeriodicWork
 from holdfast.core.plugin import Engine
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 from support.core_node import CoreNode
 
-from holdfast.core.plugin.totp import Key, from_url, secret_of
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
 from holdfast.core.request import Response
-from holdfast.core.router import SystemMount
 
 SECRET = {"password": "hunter-2-hunter"}
 

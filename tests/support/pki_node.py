@@ -5,7 +5,7 @@ from typing import Any
 from cryptography import x509
 from support.core_node import CoreNode
 
-from holdfast.core.periodic import PeriodicWork
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.pki import PkiEngine
 
 WEB = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "ec"}

@@ -4,7 +4,7 @@ from typing import Any
 
 from support.core_node import CoreNode
 
-from holdfast.core.periodic import PeriodicWork
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.kv import KvEngine
 
 

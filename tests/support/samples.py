@@ -7,7 +7,7 @@ from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.cert import CertMethod
-from holdfast.auth.gcp import GcpMethod
+from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.auth.github import GithubMethod
 from holdfast.auth.jwt import JwtMethod
 from holdfast.auth.kerberos import KerberosMethod
@@ -15,9 +15,9 @@ from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.auth.ldap import LdapMethod
 from holdfast.auth.radius import RadiusMethod
 from holdfast.auth.userpass import UserpassMethod
-from holdfast.core.cubbyhole import CubbyholeEngine
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
+from holdfast.core.tokens.cubbyhole import CubbyholeEngine
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound, Unauthenticated
 

@@ -17,7 +17,8 @@ from holdfast.storage.batch import Batch, Put, RequestRecord
 
 DISK_BYTES = 220_000
 RESERVE_BYTES = 140_000
-"""Whoever was away receives a second copy of the state (docs/members.md), so the reserve has room for one."""
+"""Whoever was away receives a second copy of the state (docs/operations/members.md), so the reserve has room for
+one."""
 
 LOOK_S = 0.05
 """How often a node looks at its disk."""

@@ -14,9 +14,9 @@ from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.quorum_guard import QuorumGuard
-from holdfast.core import idempotency
+from holdfast.core.background.suspension import SuspensionDetector
+from holdfast.core.pipeline import idempotency
 from holdfast.core.request import RequestId
-from holdfast.core.suspension import SuspensionDetector
 from holdfast.proto.errors import Fatal, HoldfastError, NoLeader, NotLeader, Sealed
 from holdfast.server.disk import DiskRoom
 from holdfast.storage.batch import Batch

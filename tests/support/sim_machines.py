@@ -1,5 +1,5 @@
 """The machines on which clients of a simulated world run. They may be suspended, which the product's clients count
-(`proto/clock.py`), and they keep what was read in the product's own cache.
+(`common/clock.py`), and they keep what was read in the product's own cache.
 """
 
 from __future__ import annotations

@@ -23,14 +23,14 @@ from cryptography import x509
 from support.client_certificates import Authority, Held
 
 from holdfast.audit_devices import syslog
-from holdfast.auth import http_client, ldap_search
+from holdfast.auth.common import http_client, ldap_search
 from holdfast.cluster.seal.providers.azurekeyvault import AzureKeyVaultProvider
 from holdfast.cluster.seal.providers.contract import Binding
 from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials
 from holdfast.cluster.seal.providers.transit import TransitProvider
-from holdfast.core.plugin import web
 from holdfast.core.plugin.acting import NothingDone
-from holdfast.core.plugin.directory import Place, open_connection
+from holdfast.core.plugin.helpers import http_json as web
+from holdfast.core.plugin.helpers.ldap import Place, open_connection
 from holdfast.server.snapshots import s3
 from holdfast.server.snapshots.snapshot_config import S3Settings
 

@@ -15,7 +15,7 @@ from holdfast.server.main import cli as holdfastd
 
 ROOT = Path(__file__).resolve().parents[2]
 LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(#[^)\s]*)?\)")
-NAMED = re.compile(r"\b(docs/[\w-]+\.md)(#[\w-]+)?")
+NAMED = re.compile(r"\b(docs/[\w/-]+\.md)(#[\w-]+)?")
 
 
 @cache
@@ -93,7 +93,7 @@ def parse(words: list[str]) -> None:
 
 def test_every_command_in_the_documents_can_be_typed() -> None:
     wrong, tried = [], 0
-    for page in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]:
+    for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         for words, whole in command_lines(page):
             tried += 1
             try:

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
+from holdfast.common.json_codec import DATA_BYTES_MAX, dumps, encode, loads, parse_object
 from holdfast.proto.errors import InvalidArgument
-from holdfast.proto.json_codec import DATA_BYTES_MAX, dumps, encode, loads, parse_object
 
 scalars = (
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False)

@@ -11,8 +11,8 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSe
 from support.checkout import tracked
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDERS = ["proto", "storage", "cluster", "core", "engines", "auth", "audit_devices", "gateways", "server"]
-FOLDERS += ["client", "chaos", "benchmarks"]
+FOLDERS = ["proto", "common", "storage", "cluster", "core", "engines", "auth", "audit_devices", "gateways"]
+FOLDERS += ["server", "client", "chaos", "benchmarks"]
 
 
 def sources() -> list[Path]:

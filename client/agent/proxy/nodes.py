@@ -21,8 +21,8 @@ from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.retry import REQUEST_AGE_S_MAX
 from holdfast.client.session import RequestIds
-from holdfast.proto.clock import elapsed_s
-from holdfast.proto.tls import client_context
+from holdfast.common.clock import elapsed_s
+from holdfast.common.tls import client_context
 
 WHOLE_BYTES_MAX = 8 * 1024 * 1024
 """Answers up to this length are read at once; longer ones, and those whose length is not known, are passed on."""

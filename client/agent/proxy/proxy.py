@@ -18,7 +18,7 @@ from holdfast.client.agent.proxy.nodes import Nodes
 from holdfast.client.agent.proxy.server import Listener, refusal
 from holdfast.client.agent.proxy.settings import Lends, Listening, Proxying, is_loopback
 from holdfast.client.config import ClientConfig
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 
 log = logging.getLogger("holdfast.agent")
 

@@ -21,7 +21,7 @@ import yaml
 
 from holdfast.client.agent.template.lexer import TemplateError
 from holdfast.client.agent.template.values import compare, equal, formatted, text, true
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 
 Function = Callable[..., Any]
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.client.agent.template.lexer import TemplateError
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 
 MISSING = "<no value>"
 """What stands in the text for a member that is not there, unless that is an error."""

@@ -18,7 +18,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import AwsKmsCredentials
 from holdfast.cluster.seal.providers.urls import check_endpoint
-from holdfast.proto.tls import describe_failure
+from holdfast.common.tls import describe_failure
 
 _WRONG_KEY = frozenset({"InvalidCiphertextException", "IncorrectKeyException"})
 _REFUSED = frozenset({

@@ -22,7 +22,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials, read_secret
 from holdfast.cluster.seal.providers.urls import check_https
-from holdfast.proto.tls import describe_failure, requests_session, tls_reason
+from holdfast.common.tls import describe_failure, requests_session, tls_reason
 from holdfast.storage.decoding import MALFORMED
 
 _NAME = re.compile(r"[0-9A-Za-z][0-9A-Za-z-]{1,22}[0-9A-Za-z]")

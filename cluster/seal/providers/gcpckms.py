@@ -19,7 +19,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import GcpCkmsCredentials, read_private
 from holdfast.cluster.seal.providers.urls import check_https
-from holdfast.proto.tls import describe_failure
+from holdfast.common.tls import describe_failure
 
 _PART = re.compile(r"[0-9A-Za-z_.:-]{1,63}")
 _HEALTH = {

@@ -30,7 +30,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import TransitCredentials, read_secret
 from holdfast.cluster.seal.providers.urls import check_https
-from holdfast.proto.tls import client_context, tls_reason
+from holdfast.common.tls import client_context, tls_reason
 
 _ANSWER_BYTES_MAX = 64 * 1024
 _PORT = 8200

@@ -12,9 +12,9 @@ from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory, new_id
 from holdfast.core.identity.mfa.methods import store
 from holdfast.core.identity.mfa.settings import Enforcement, Standing, settings_of
-from holdfast.core.mounts import mount_table
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Texts
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 

@@ -15,7 +15,7 @@ import msgspec
 
 from holdfast.core.identity.mfa.settings import Method
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.totp import Key
+from holdfast.core.plugin.helpers.crypto.totp import Key
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 

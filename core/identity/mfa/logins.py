@@ -21,7 +21,9 @@ from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.codes import Codes, from_payload
 from holdfast.core.identity.mfa.methods import enrolled
 from holdfast.core.identity.mfa.settings import Enforcement, Method, Standing
-from holdfast.core.mounts import Mount, mount_table
+from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Field,
@@ -36,8 +38,6 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.policy.templates import EntityPolicies
-from holdfast.core.router import Paths, SystemMount
-from holdfast.core.scope import ROOT, Scope
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction

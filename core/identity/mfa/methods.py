@@ -13,6 +13,7 @@ from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.factors import Factor
 from holdfast.core.identity.mfa.settings import SETTINGS_NAME, Method, Settings, Standing, settings_of
 from holdfast.core.identity.records import Entity
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -26,8 +27,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.totp import ALGORITHMS, Key, check_name
-from holdfast.core.scope import Scope
+from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 

@@ -11,8 +11,8 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 import msgspec
 
 from holdfast.core.identity.context import identity_prefix
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction

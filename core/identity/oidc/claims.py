@@ -12,9 +12,9 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
+from holdfast.common import json_codec
+from holdfast.common.durations import parse_seconds
 from holdfast.core.policy.templates import AliasFacts, Subject
-from holdfast.proto import json_codec
-from holdfast.proto.durations import parse_seconds
 from holdfast.proto.errors import InvalidArgument
 
 TEMPLATE_BYTES_MAX = 16 * 1024

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from holdfast.common.hcl import plain
 from holdfast.core.identity import fields
 from holdfast.core.identity.oidc import claims, signing
 from holdfast.core.identity.oidc.records import (
@@ -38,7 +39,6 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.names import all_names, paced, scan
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
-from holdfast.proto.hcl import plain
 
 Write = Callable[[HandlerContext, Store, str], Awaitable[None]]
 Show = Callable[[HandlerContext, Store, str], Awaitable[dict[str, Any] | None]]

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from holdfast.core.identity.directory import new_id
 from holdfast.core.identity.oidc.records import Key, SigningKey
 from holdfast.core.plugin import Compute
-from holdfast.core.plugin.private_keys import load
+from holdfast.core.plugin.helpers.crypto.private_keys import load
 
 _CURVES: dict[str, Any] = {"ES256": ec.SECP256R1, "ES384": ec.SECP384R1, "ES512": ec.SECP521R1}
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from holdfast.common import json_codec
 from holdfast.core.identity.context import directory
 from holdfast.core.identity.oidc import claims, signing
 from holdfast.core.identity.oidc.records import EVERY, Key, Role, Store
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -21,8 +23,6 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.names import scan
 from holdfast.core.policy.templates import Subject
-from holdfast.core.scope import Scope
-from holdfast.proto import json_codec
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _TOKEN: Mapping[str, Field] = {

@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 from holdfast.core.identity.oidc import signing
 from holdfast.core.identity.oidc.provider import CODE_S, codes_prefix
 from holdfast.core.identity.oidc.records import Code, Store, decode
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.names import all_names
-from holdfast.core.scope import Scope
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from holdfast.common import json_codec
 from holdfast.core.plugin.conformance.memory import MemoryView, NothingElse
 from holdfast.core.plugin.conformance.trial import LATER, START, NotConforming, Randomness, Sample, Trial, act
 from holdfast.core.plugin.contract import Engine
@@ -19,7 +20,6 @@ from holdfast.core.plugin.fields import DURATION_S_MAX
 from holdfast.core.plugin.leasing import PRIVATE_BYTES_MAX, LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.request import NewLease
-from holdfast.proto import json_codec
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument
 
 PIECES_MAX = 1000

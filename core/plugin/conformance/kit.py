@@ -22,17 +22,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from holdfast.core.paths import Pattern
+from holdfast.common import json_codec
+from holdfast.core.mounts.openapi import Mounted, document
+from holdfast.core.mounts.path_help import engine_help
+from holdfast.core.mounts.paths import Pattern
 from holdfast.core.plugin.conformance.hooks import Hooks
 from holdfast.core.plugin.conformance.memory import MemoryView, NothingElse
 from holdfast.core.plugin.conformance.shown import everything_shown, strings
 from holdfast.core.plugin.conformance.trial import LATER, NotConforming, Run, Sample, Trial, leave_empty
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec
 from holdfast.core.plugin.fields import parse
-from holdfast.core.plugin.openapi import Mounted, document
-from holdfast.core.plugin.path_help import engine_help
 from holdfast.core.request import Operation
-from holdfast.proto import json_codec
 from holdfast.proto.errors import Corruption, Fatal, HoldfastError, InvalidArgument
 
 CANARY = "canary-7f3a"

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, TypeVar
 
-from holdfast.core.paths import split
+from holdfast.core.mounts.paths import split
 from holdfast.core.request import Operation
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel

@@ -13,14 +13,14 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.deadline import Deadline
-from holdfast.core.paths import Pattern, split
+from holdfast.common import json_codec
+from holdfast.core.mounts.paths import Pattern, split
+from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.plugin.acting import ACT_S, ActContext, NothingDone
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import parse
 from holdfast.core.request import Operation, Response
-from holdfast.proto import json_codec
 from holdfast.proto.errors import HoldfastError
 
 START = datetime(2026, 1, 1, tzinfo=UTC)

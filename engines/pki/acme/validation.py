@@ -19,9 +19,9 @@ from http.client import HTTPException, HTTPResponse
 from importlib import import_module
 from typing import Any
 
+from holdfast.common.tls import client_context
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme.problems import Problem
-from holdfast.proto.tls import client_context
 
 HTTP_PORT, HTTPS_PORT = 80, 443
 

@@ -10,9 +10,9 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Field, Integer, Text, Texts
 from holdfast.core.plugin.forms import Metadata
-from holdfast.core.plugin.recovery_rules import Rules
+from holdfast.core.plugin.helpers.soft_delete import Rules
+from holdfast.core.plugin.helpers.version_ids import id_of
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.plugin.version_ids import id_of
 from holdfast.engines.pki import forms, keys
 from holdfast.engines.pki.managed.model import PEM, PKCS12, RENEWED_AT_PERCENT, SELF, UNKNOWN, Managed, Policy
 from holdfast.proto.errors import InvalidArgument

@@ -10,10 +10,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView, private_keys, version_ids
-from holdfast.core.plugin.hsm import Hsm
+from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin.helpers import version_ids
+from holdfast.core.plugin.helpers.crypto import private_keys
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
-from holdfast.core.plugin.recovery_rules import rules
 from holdfast.engines.pki import forms, keys
 from holdfast.engines.pki.managed import hsm_keys, store
 from holdfast.engines.pki.managed.certifying import authorize, certified, new_key, requested, version_of

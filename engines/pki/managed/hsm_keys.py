@@ -1,4 +1,4 @@
-"""Certificates whose keys are in the hardware security module: see `core/plugin/hsm.py`."""
+"""Certificates whose keys are in the hardware security module: see `core/plugin/helpers/crypto/hsm.py`."""
 
 from __future__ import annotations
 
@@ -10,11 +10,21 @@ from typing import Any, TypeVar
 import msgspec
 from cryptography import x509
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView, remote_keys
+from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.acting import Act, ActContext
-from holdfast.core.plugin.hsm import ID_BYTES, LEFTOVER, TAKEN_S, Hsm, check_there, label_of, leave, public_of_new
-from holdfast.core.plugin.jose import from_jws
-from holdfast.core.plugin.recovery_rules import rules
+from holdfast.core.plugin.helpers.crypto import remote_keys
+from holdfast.core.plugin.helpers.crypto.hsm import (
+    ID_BYTES,
+    LEFTOVER,
+    TAKEN_S,
+    Hsm,
+    check_there,
+    label_of,
+    leave,
+    public_of_new,
+)
+from holdfast.core.plugin.helpers.crypto.jose import from_jws
+from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.certifying import (

@@ -10,9 +10,10 @@ from collections.abc import Mapping
 
 from cryptography import x509
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView, jose
-from holdfast.core.plugin.hsm import Hsm, label_of
-from holdfast.core.plugin.key_attributes import (
+from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin.helpers.crypto import jose
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of
+from holdfast.core.plugin.helpers.crypto.key_attributes import (
     DECRYPT,
     ENCRYPT,
     OPERATIONS,
@@ -23,8 +24,8 @@ from holdfast.core.plugin.key_attributes import (
     Attributes,
     unix_s,
 )
-from holdfast.core.plugin.recovery_rules import Rules, rules
-from holdfast.core.plugin.version_ids import id_of
+from holdfast.core.plugin.helpers.soft_delete import Rules, rules
+from holdfast.core.plugin.helpers.version_ids import id_of
 from holdfast.engines.pki import forms, keys
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.handlers import number_of

@@ -5,11 +5,11 @@ from __future__ import annotations
 from functools import partial
 
 from holdfast.core.plugin import Boolean, HandlerContext, Integer, Operation, OperationSpec, PathSpec, StorageView
-from holdfast.core.plugin.hsm import Hsm
-from holdfast.core.plugin.jose import USE
-from holdfast.core.plugin.key_attributes import OPERATIONS
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.jose import USE
+from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
+from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.names import PAGING
-from holdfast.core.plugin.recovery_rules import RULES_PATH
 from holdfast.engines.pki.managed import handlers, key_use, recovery, register, store
 from holdfast.engines.pki.managed.fields import CREATE, IMPORT, ISSUER, MERGE, POLICY, PRIVATE, VERSION
 

@@ -7,8 +7,8 @@ import base64
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
-from holdfast.core.plugin.recovery_rules import rules
-from holdfast.core.plugin.sealed_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
+from holdfast.core.plugin.helpers.crypto.encrypted_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
+from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.fields import shown
 from holdfast.engines.pki.managed.model import Managed

@@ -6,7 +6,7 @@ import msgspec
 import structlog
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
-from holdfast.core.plugin.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki.managed import hsm_keys, store

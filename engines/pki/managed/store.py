@@ -7,7 +7,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.hsm import label_of, leave
+from holdfast.core.plugin.helpers.crypto.hsm import label_of, leave
 from holdfast.engines.pki import forms, records
 from holdfast.engines.pki.managed.model import Managed, Pending, Policy
 from holdfast.engines.pki.records import Key

@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from datetime import datetime
 from functools import partial
 
-from holdfast.core.garbage_collection import scopes_after
-from holdfast.core.mounts import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTable
+from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
-from holdfast.core.scope import ROOT, Scope
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.server.replication.unsent import credentials, tables

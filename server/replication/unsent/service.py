@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Any
 
 from holdfast.cluster.replication.unsent import Part
-from holdfast.core.making_way import make_way
+from holdfast.core.background.throttle import make_way
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import Conflict, NotFound
 from holdfast.server.replication.unsent.catalog import Catalog

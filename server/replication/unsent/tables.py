@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from holdfast.core.mounts import MOUNTS_NAME, Mount, MountTable
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces, stored_namespaces
-from holdfast.core.scope import Scope
 from holdfast.server.replication.unsent.change import MAYBE_CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from support.core_node import CoreNode
 from support.examples import examples
 
-from holdfast.auth import passwords
+from holdfast.auth.common import passwords
 from holdfast.core.logins.lockout import LOCKED_S, THRESHOLD
 from holdfast.proto.errors import PermissionDenied, Unauthenticated
 

@@ -15,8 +15,8 @@ from support.client_certificates import Authority, certificate_of
 
 from holdfast.auth.aws import documents, signed_message, signed_request
 from holdfast.auth.cert import bindings, revocation
+from holdfast.auth.common.rejections import Refused
 from holdfast.auth.kerberos import principals_in
-from holdfast.auth.refusals import Refused
 from holdfast.proto.errors import InvalidArgument
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)

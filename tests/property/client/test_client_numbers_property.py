@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.client.cli.output import to_json, to_yaml
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 
 NUMBERS = st.from_regex(r"-?(0|[1-9][0-9]{0,30})(\.[0-9]{1,30})?([eE][-+]?[0-9]{1,2})?", fullmatch=True).filter(
     lambda text: text != "-0"  # a whole number, and so 0

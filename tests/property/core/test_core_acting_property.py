@@ -10,12 +10,12 @@ from support.crashing_consensus import Crash, CrashingConsensus
 from support.examples import examples
 from support.lease_rig import LeaseRig
 
+from holdfast.common import json_codec
 from holdfast.core.leases import store
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S
-from holdfast.proto import json_codec
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 

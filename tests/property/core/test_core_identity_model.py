@@ -15,7 +15,7 @@ from support.naive_identity import Group, NaiveIdentity, Refused, Somebody
 
 from holdfast.core import tokens
 from holdfast.core.identity import entity_of_login, identity_prefix
-from holdfast.core.scope import ROOT
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.tokens import TokenEntry, tokens_prefix
 from holdfast.proto.errors import Fatal, HoldfastError, PermissionDenied
 from holdfast.storage.transaction import Transaction

@@ -6,15 +6,15 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from holdfast.common import json_codec
 from holdfast.core.audit import Hasher
-from holdfast.core.idempotency import fingerprint
-from holdfast.core.paths import Pattern, split
+from holdfast.core.mounts.paths import Pattern, split
+from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.fields import DURATION_S_MAX, parse
 from holdfast.core.plugin.times import go_duration
 from holdfast.core.request import PATH_BYTES_MAX, Operation, Request
 from holdfast.engines.kv.merge import merge_patch, subkeys
-from holdfast.proto import json_codec
 from holdfast.proto.errors import InvalidArgument
 
 SCALARS = st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text()

@@ -6,10 +6,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.quotas.lease_counts import Count, LeaseCounts, LeaseReservation, Place
 from holdfast.core.quotas.leases import _Compiled
 from holdfast.core.quotas.rules import LeaseCount, Quotas
-from holdfast.core.scope import Scope
 
 ALL = Place("", "", frozenset({"db"}))
 DB = Place("", "db", frozenset())

@@ -24,8 +24,8 @@ from support.naive_permissions import Rules, Token
 from support.naive_system import ANY, Model
 from support.other_engines import DoorMethod, NotesEngine
 
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
-from holdfast.core.scope import ROOT
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 

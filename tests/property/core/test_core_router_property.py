@@ -8,11 +8,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
-from holdfast.core.mounts import Mount, MountTable
+from holdfast.core.mounts.router import Router, SystemMount
+from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.table import Mount, MountTable
 from holdfast.core.plugin import HandlerContext, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.request import Operation, Request
-from holdfast.core.router import Router, SystemMount
-from holdfast.core.scope import ROOT, Scope
 from holdfast.proto.errors import NotFound
 
 SEGMENTS = st.sampled_from(["a", "a", "b", "ab", "a.b", "ä", "sys", "auth"])

@@ -28,7 +28,7 @@ from holdfast.client.agent.proxy.server import Listener
 from holdfast.client.agent.proxy.settings import Lends, Listening, Proxying, ServerTls
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 
 JSON = (("Content-Type", "application/json"),)
 

@@ -7,7 +7,7 @@ import pytest
 from support.core_node import CoreNode, request_id
 
 from holdfast.auth.approle import ApproleMethod, roles, tidy
-from holdfast.core.scope import ROOT
+from holdfast.core.mounts.scope import ROOT
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,

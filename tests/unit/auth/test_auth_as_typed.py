@@ -6,11 +6,12 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode
 
-from holdfast.auth import ldap, passwords
+from holdfast.auth import ldap
 from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod
+from holdfast.auth.common import passwords
+from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.ldap import LdapMethod
-from holdfast.auth.ldap_search import Person
 from holdfast.proto.errors import Unauthenticated
 
 

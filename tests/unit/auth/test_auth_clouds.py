@@ -13,7 +13,7 @@ from support.answering import Asked, answering
 from support.core_node import CoreNode
 
 from holdfast.auth.azure import AzureMethod
-from holdfast.auth.gcp import GcpMethod
+from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
 KEYS = {name: rsa.generate_private_key(65537, 2048) for name in ("cloud", "account")}

@@ -13,8 +13,8 @@ from support.issuer import issuer
 
 from holdfast.auth import kubernetes, radius
 from holdfast.auth.aws import api
+from holdfast.auth.common.ldap_search import Directory, recognise
 from holdfast.auth.kubernetes import KubernetesMethod
-from holdfast.auth.ldap_search import Directory, recognise
 from holdfast.proto.errors import Unauthenticated, Unavailable
 
 ROLE = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}

@@ -11,8 +11,9 @@ from structlog.testing import capture_logs
 from support.core_node import CoreNode
 from support.issuer import Issuer, issuer
 
-from holdfast.auth.jwt import JwtMethod, key_source
-from holdfast.auth.refusals import Refused, login_path
+from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.jwt import JwtMethod
 from holdfast.core.plugin import HandlerContext, Login, PathSpec, StorageView, Text
 from holdfast.proto.errors import InvalidArgument, Unauthenticated, Unavailable
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.auth.ldap_account import candidate_names, canonical_value, expiry, is_disabled, name_patterns
+from holdfast.auth.common.ldap_account import candidate_names, canonical_value, expiry, is_disabled, name_patterns
 
 YEAR_2030 = 1_893_456_000
 

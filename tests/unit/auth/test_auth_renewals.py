@@ -11,13 +11,13 @@ from support.samples import KEYTAB
 from holdfast.auth import kerberos, kubernetes, ldap, radius
 from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod
+from holdfast.auth.common.ldap_search import Person
+from holdfast.auth.common.rejections import Refused
 from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.auth.kerberos import Judged, KerberosMethod
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.auth.ldap import LdapMethod
-from holdfast.auth.ldap_search import Person
 from holdfast.auth.radius import RadiusMethod
-from holdfast.auth.refusals import Refused
 from holdfast.core.plugin import Engine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 

@@ -20,11 +20,11 @@ from support.fake_server import SHARES, TOKEN, FakeCluster, FakeNode
 import holdfast
 from holdfast import installation
 from holdfast.client import LocalError
-from holdfast.client.cli import operator_diagnose
 from holdfast.client.cli.app import App
 from holdfast.client.cli.errors import next_step
 from holdfast.client.cli.main import cli, run
-from holdfast.client.cli.operator_raft import _text
+from holdfast.client.cli.operator import diagnose as operator_diagnose
+from holdfast.client.cli.operator.raft import _text
 from holdfast.client.cli.server import run_node
 from holdfast.client.config import TOKEN_FILE_NAME
 from holdfast.client.operator_results import Peer, PeerList

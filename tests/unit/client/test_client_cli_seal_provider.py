@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from holdfast.client import LocalError
-from holdfast.client.cli import operator_seal_provider as cli
+from holdfast.client.cli.operator import seal_provider as cli
 from holdfast.client.seal_provider_results import (
     MemberSealProviders,
     SealProvider,

@@ -12,10 +12,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.fake_server import TOKEN, FakeNode, Secret
 
-from holdfast.client.cli import completers
 from holdfast.client.cli.app import App
-from holdfast.client.cli.completion import answer, install, read_typed, uninstall
-from holdfast.client.cli.completion_scripts import SCRIPTS
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.completion.commands import answer, install, read_typed, uninstall
+from holdfast.client.cli.completion.scripts import SCRIPTS
 from holdfast.client.cli.main import cli, run
 
 Completed = Callable[..., list[str]]

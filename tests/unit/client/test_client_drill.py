@@ -12,9 +12,9 @@ from support.fake_server import TOKEN, FakeNode
 
 from holdfast import installation
 from holdfast.chaos.drills.folder import Folder
-from holdfast.client.cli import operator_drill
 from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run
+from holdfast.client.cli.operator import drill as operator_drill
 
 Drill = Callable[..., tuple[int, str]]
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.login_browser import log_in_by_browser
+from holdfast.client.cli.login.browser import log_in_by_browser
 from holdfast.client.local import free_ports
 
 

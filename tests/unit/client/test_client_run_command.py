@@ -16,7 +16,7 @@ from holdfast.client import renewal
 from holdfast.client.agent import secrets
 from holdfast.client.cli import run
 from holdfast.client.results import KvEventKind
-from holdfast.proto.clock import elapsed_s
+from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import OutcomeUnknown, Overloaded, PermissionDenied, Unavailable
 
 

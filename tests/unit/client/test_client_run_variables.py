@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.client.cli import main, run
 from holdfast.client.cli.app import App
-from holdfast.client.cli.kv_paths import Place
+from holdfast.client.cli.kv.paths import Place
 from holdfast.client.cli.run import Wanted
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound

@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.client.calls import auth
 from holdfast.client.results import LogicalResponse
-from holdfast.proto import json_codec
+from holdfast.common import json_codec
 from holdfast.proto.errors import PermissionDenied
 
 PHONE = {"type": "totp", "id": "1", "name": "phone", "uses_passcode": True}

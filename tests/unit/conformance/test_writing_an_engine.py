@@ -1,4 +1,5 @@
-"""The engine in docs/writing-an-engine.md works as it stands there: it conforms, and is loaded and mounted."""
+"""The engine in docs/development/writing-an-engine.md works as it stands there: it conforms, and is loaded and
+mounted."""
 
 import re
 import sys
@@ -13,7 +14,7 @@ from holdfast.core import plugin
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.server.plugins import load
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "writing-an-engine.md"
+DOCUMENT = Path(__file__).parents[3] / "docs/development/writing-an-engine.md"
 ENGINE, ACTING, TESTS = re.findall(r"```python\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
 
 

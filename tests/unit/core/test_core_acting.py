@@ -10,8 +10,8 @@ from support.accounts import AccountsEngine, Outside
 from support.core_node import request_id
 from support.lease_rig import LeaseRig
 
-from holdfast.core import acting
 from holdfast.core.leases.times import SLOT_S
+from holdfast.core.pipeline import side_effects as acting
 from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
 from holdfast.core.plugin.acting import LATE_S, NothingDone
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable

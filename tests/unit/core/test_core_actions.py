@@ -10,12 +10,12 @@ from support.core_node import CoreNode, Recording, request_id
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
-from holdfast.core import actions
 from holdfast.core.audit import AuditBroker
+from holdfast.core.mounts.router import Router, SystemMount
+from holdfast.core.pipeline import node_operations as actions
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.request import Request
-from holdfast.core.router import Router, SystemMount
 from holdfast.proto.errors import (
     AuditFailed,
     Corruption,

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode
 
-from holdfast.core.scope import ROOT
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from holdfast.storage.batch import Precondition

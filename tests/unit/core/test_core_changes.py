@@ -14,7 +14,7 @@ from holdfast.auth import kubernetes
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.cert import CertMethod
-from holdfast.auth.gcp import GcpMethod
+from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.auth.github import GithubMethod
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.auth.ldap import LdapMethod

@@ -10,9 +10,9 @@ from support.lagging import lag_behind
 from support.local_consensus import Fault
 from support.suspension import Suspension
 
-from holdfast.core.idempotency import RETRY_AGE_MS_MAX
+from holdfast.core.background.suspension import SETTLED_S, STOOD_S_MIN, SuspensionDetector
+from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.request import RequestId
-from holdfast.core.suspension import SETTLED_S, STOOD_S_MIN, SuspensionDetector
 from holdfast.proto.errors import (
     Conflict,
     Corruption,
@@ -168,7 +168,7 @@ async def test_a_read_that_only_reads_is_evaluated_anew_under_its_old_id() -> No
 
 
 def test_a_recorded_answer_opens_under_its_own_id_only() -> None:
-    from holdfast.core.idempotency import Recorder
+    from holdfast.core.pipeline.idempotency import Recorder
     from holdfast.core.request import Response
 
     barrier = Barrier(Keyring.generate(secrets.token_bytes), secrets.token_bytes)

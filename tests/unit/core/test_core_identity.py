@@ -12,7 +12,8 @@ from support.local_consensus import LocalConsensus
 
 from holdfast.core import tokens
 from holdfast.core.identity import entity_of_login, refresh_groups
-from holdfast.core.mounts import MountTable
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import (
     Boolean,
     HandlerContext,
@@ -25,7 +26,6 @@ from holdfast.core.plugin import (
     Texts,
     TokenType,
 )
-from holdfast.core.scope import ROOT
 from holdfast.core.tokens import TokenEntry, tokens_prefix
 from holdfast.proto.errors import (
     AlreadyExists,

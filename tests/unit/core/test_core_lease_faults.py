@@ -10,13 +10,13 @@ from support.lease_rig import LeaseRig
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.housekeeping import SWEEP_S
+from holdfast.core.background.housekeeping import SWEEP_S
 from holdfast.core.leases import expiration_manager
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.scope import Scope
 from holdfast.core.tokens import store
 from holdfast.core.tokens.tidy import PAGE
 from holdfast.proto.errors import FailedPrecondition, NamespaceLocked, Overloaded

@@ -11,10 +11,10 @@ from holdfast.core.leases import ended_tokens
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S, TRIES_MAX
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import (
     FailedPrecondition,
     HoldfastError,

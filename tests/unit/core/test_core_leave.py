@@ -9,12 +9,12 @@ from support.local_consensus import LocalConsensus
 from support.people import People, control_group, people, rule
 
 from holdfast.cluster.raft.consensus import Role
+from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import PathSpec
 from holdfast.core.plugin.contract import ActionContext, act
-from holdfast.core.plugin.totp import Key
+from holdfast.core.plugin.helpers.crypto.totp import Key
 from holdfast.core.request import Operation, Request, Response
-from holdfast.core.router import Paths, SystemMount
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
 
 CODE = 'mfa_methods = ["phone"]'

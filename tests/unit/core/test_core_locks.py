@@ -2,7 +2,7 @@
 
 import asyncio
 
-from holdfast.core.locks import KeyedLocks
+from holdfast.core.pipeline.locks import KeyedLocks
 
 
 async def test_a_lock_goes_to_who_waits_longest_and_past_those_that_gave_up() -> None:

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode, request_id, settled
 
-from holdfast.auth import passwords
+from holdfast.auth.common import passwords
+from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import ATTEMPTS_OF_MOUNT_MAX, LOCKED_S, THRESHOLD, FailedLogins, LoginThrottle
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.request import Response
-from holdfast.core.scope import ROOT
-from holdfast.core.worker_pool import WorkerPool
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,

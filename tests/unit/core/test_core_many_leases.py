@@ -15,12 +15,12 @@ from support.database_samples import FakeDriver
 from support.lease_rig import LeaseRig
 from support.local_consensus import LocalConsensus
 
-from holdfast.core import making_way
+from holdfast.common import json_codec
+from holdfast.core.background import throttle as making_way
 from holdfast.core.leases import store
 from holdfast.core.leases.expiration_manager import BEGIN_S, GRACE_S, RATE_PER_S
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.engines.database.drivers import Connections
-from holdfast.proto import json_codec
 from holdfast.storage.rocksdb import RocksStore
 from holdfast.storage.transaction import Transaction
 

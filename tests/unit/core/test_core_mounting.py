@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode, settled
 
-from holdfast.core import garbage_collection, housekeeping
-from holdfast.core.mounts import MountTable
+from holdfast.core.background import garbage_collection, housekeeping
+from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT
+from holdfast.core.mounts.table import MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces
-from holdfast.core.scope import LOCAL_NAMESPACES, ROOT
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 from holdfast.storage.keys import KeyClass
 from holdfast.storage.transaction import Transaction

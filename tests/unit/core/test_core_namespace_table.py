@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.namespaces import Namespaces
 from holdfast.core.namespaces.table import DEPTH_MAX, Namespace
-from holdfast.core.scope import ROOT, Scope
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 TABLE = Namespaces(

@@ -10,9 +10,9 @@ import pytest
 from support.core_node import CoreNode, Recording, request_id, settled
 from support.lease_rig import LeaseRig
 
-from holdfast.core import garbage_collection
 from holdfast.core.audit import AuditBroker
-from holdfast.core.housekeeping import SWEEP_S
+from holdfast.core.background import garbage_collection
+from holdfast.core.background.housekeeping import SWEEP_S
 from holdfast.core.namespaces.table import DEPTH_MAX, Namespaces, stored_namespaces
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
@@ -153,8 +153,8 @@ async def test_a_token_for_a_namespace_below_needs_sudo_is_an_orphan_and_has_no_
 
 
 async def test_what_the_root_alone_has_is_refused_elsewhere_and_only_to_those_who_may_ask() -> None:
+    from holdfast.core.mounts.router import SystemMount
     from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response
-    from holdfast.core.router import SystemMount
 
     async def answer(ctx: HandlerContext, view: StorageView) -> Response:
         return Response(data={})

@@ -8,12 +8,12 @@ from support.core_node import CoreNode, Recording
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.network.report import ENTRIES_MAX, NETWORKS_MAX, Report
 from holdfast.core.network.rules import address_of
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction
 

@@ -8,7 +8,7 @@ import structlog
 from support.core_node import CoreNode
 
 from holdfast.cluster.raft.consensus import Role
-from holdfast.core.periodic import PeriodicWork
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import Corruption, Sealed

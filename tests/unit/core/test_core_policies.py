@@ -11,10 +11,10 @@ import pytest
 from support.core_node import CoreNode
 
 from holdfast.core import tokens
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.policy import store
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.rules import read
-from holdfast.core.scope import ROOT
 from holdfast.core.tokens import TokenEntry, tokens_prefix
 from holdfast.proto.errors import Corruption, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction

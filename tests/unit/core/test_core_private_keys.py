@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 
-from holdfast.core.plugin.private_keys import checked, read
+from holdfast.core.plugin.helpers.crypto.private_keys import checked, read
 
 KEY = rsa.generate_private_key(65537, 2048)
 

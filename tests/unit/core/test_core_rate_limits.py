@@ -8,10 +8,10 @@ from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
-from holdfast.core.mounts import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces
 from holdfast.core.quotas.limiter import RateLimiter, client_of
-from holdfast.core.scope import Scope
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, Overloaded, Unauthenticated
 from holdfast.storage.transaction import Transaction
 

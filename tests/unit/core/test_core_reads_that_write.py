@@ -8,7 +8,7 @@ from support.core_node import CoreNode, request_id
 from support.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Outcome, Role
-from holdfast.core.idempotency import PROPOSE_AGE_MS_MAX
+from holdfast.core.pipeline.idempotency import PROPOSE_AGE_MS_MAX
 from holdfast.core.plugin import (
     HandlerContext,
     Integer,

@@ -4,7 +4,7 @@ import secrets
 
 from support.local_consensus import LocalConsensus
 
-from holdfast.core.record_cache import CachedRecords
+from holdfast.core.reads.record_cache import CachedRecords
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction

@@ -10,12 +10,12 @@ from support.local_consensus import Fault, LocalConsensus
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role
-from holdfast.core.call import Limits
-from holdfast.core.locks import KeyedLocks
-from holdfast.core.parts import LEADER_WAIT_S
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.pipeline.call import Limits
+from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.request import Consistency, Request
-from holdfast.core.scope import ROOT
+from holdfast.core.wiring import LEADER_WAIT_S
 from holdfast.proto.errors import (
     AuditFailed,
     Conflict,
@@ -234,7 +234,7 @@ class Probe:
 
 async def mount_probe(node: CoreNode) -> None:
     """Mount the probe at "probe/" behind core's back."""
-    from holdfast.core.mounts import MountTable, new_mount
+    from holdfast.core.mounts.table import MountTable, new_mount
 
     txn = Transaction(node.consensus, node.barrier)
     table = MountTable.decode(await txn.get(ROOT.shared("mounts")) or b"")
@@ -250,7 +250,7 @@ async def nothing(view: StorageView) -> None: ...
 
 async def interfere(node: CoreNode, name: str) -> None:
     """Another node's write to the probe's record."""
-    from holdfast.core.mounts import MountTable
+    from holdfast.core.mounts.table import MountTable
 
     txn = Transaction(node.consensus, node.barrier)
     table = MountTable.decode(await txn.get(ROOT.shared("mounts")) or b"")
@@ -306,7 +306,7 @@ async def test_a_read_never_mixes_two_states() -> None:
 
 
 async def test_a_mount_that_goes_while_a_write_is_evaluated_takes_the_write_with_it() -> None:
-    from holdfast.core.mounts import MountTable
+    from holdfast.core.mounts.table import MountTable
 
     node = await CoreNode(engines=[Probe()]).bootstrap()
     await mount_probe(node)

@@ -9,7 +9,7 @@ from support.core_node import CoreNode, request_id, settled
 
 from holdfast.core.identity.mfa.factors import WAIT_S
 from holdfast.core.identity.mfa.logins import KEPT_S
-from holdfast.core.plugin.totp import Key, from_url, secret_of
+from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     AlreadyExists,

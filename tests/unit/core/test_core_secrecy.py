@@ -12,11 +12,11 @@ from support.local_consensus import Fault
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.audit import AuditBroker, AuditEntry, AuditTrail, Hasher
-from holdfast.core.call import Call
-from holdfast.core.mounts import mount_table
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mount_table
+from holdfast.core.pipeline.call import Call
 from holdfast.core.plugin import Caller, HandlerContext, Operation
 from holdfast.core.request import Request, Response
-from holdfast.core.scope import ROOT
 from holdfast.proto.errors import HoldfastError
 
 MARKER = "zeppelin"

@@ -8,7 +8,7 @@ import pytest
 from support.core_node import CoreNode, request_id
 from support.local_consensus import LocalConsensus
 
-from holdfast.core.call import Limits
+from holdfast.core.pipeline.call import Limits
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.tokens.store import DEPTH_MAX
 from holdfast.proto.errors import (

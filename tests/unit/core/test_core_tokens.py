@@ -11,7 +11,7 @@ import pytest
 from support.core_node import CoreNode
 
 from holdfast.core import tokens
-from holdfast.core.scope import ROOT
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.tokens import TokenEntry
 from holdfast.proto.errors import Corruption, PermissionDenied, Unauthenticated
 from holdfast.storage.transaction import Transaction

@@ -8,8 +8,8 @@ from support.core_node import CoreNode
 from support.lease_rig import LeaseRig
 from support.local_consensus import LocalConsensus
 
-from holdfast.core.call import Limits
 from holdfast.core.logins.lockout import NAMELESS_OF_MOUNT_MAX
+from holdfast.core.pipeline.call import Limits
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     HoldfastError,

@@ -12,9 +12,9 @@ from support.ldap_samples import CREATION, DELETION, FakeDirectory
 from support.mounted_rig import MountedRig
 
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin import usernames
 from holdfast.core.plugin.acting import LATE_S, Deadline, NothingDone, in_order
 from holdfast.core.plugin.conformance.trial import START, Randomness
+from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws.cloud import Key
 from holdfast.engines.aws.records import Root

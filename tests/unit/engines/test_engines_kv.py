@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode
 
+from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
 from holdfast.proto.errors import Conflict, InvalidArgument, NotFound, Unimplemented
-from holdfast.proto.json_codec import DATA_BYTES_MAX
 
 DAY_S = 86_400
 

@@ -8,7 +8,7 @@ import pytest
 from support.core_node import CoreNode
 from support.totp_samples import KEY, URL
 
-from holdfast.core.plugin.totp import Key, from_url
+from holdfast.core.plugin.helpers.crypto.totp import Key, from_url
 from holdfast.engines.totp import TotpEngine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.core_node import CoreNode
 
-from holdfast.core.periodic import PeriodicWork
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transform.ff1 import Ff1
 from holdfast.engines.transform.templates import parts

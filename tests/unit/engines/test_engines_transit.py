@@ -12,9 +12,9 @@ from support.core_node import CoreNode
 from support.declared import Recorder, product
 from support.transit import exported_as, imported, wrapped
 
-from holdfast.core.periodic import PeriodicWork
-from holdfast.core.plugin.batches import ITEMS_MAX
-from holdfast.core.worker_pool import WAITING_MAX
+from holdfast.core.background.periodic import PeriodicWork
+from holdfast.core.background.worker_pool import WAITING_MAX
+from holdfast.core.plugin.helpers.batches import ITEMS_MAX
 from holdfast.engines.transit import TransitEngine, keys, store
 from holdfast.engines.transit.engine import ROTATIONS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode
 
-from holdfast.core.periodic import PeriodicWork
+from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 

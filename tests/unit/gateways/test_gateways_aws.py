@@ -11,7 +11,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from support.core_node import CoreNode
 
-from holdfast.core.idempotency import RETRY_AGE_MS_MAX
+from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, RequestId, Response
 from holdfast.engines.kv.versions import suffix_of

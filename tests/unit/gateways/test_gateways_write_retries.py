@@ -14,9 +14,9 @@ from support.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.audit import AuditBroker
-from holdfast.core.idempotency import Recorder
+from holdfast.core.pipeline.idempotency import Recorder
+from holdfast.core.pipeline.write_retries import UNKNOWN_OUTCOMES_MAX
 from holdfast.core.request import Request, RequestId, Response
-from holdfast.core.write_retries import UNKNOWN_OUTCOMES_MAX
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.azure.places import AzurePlaces

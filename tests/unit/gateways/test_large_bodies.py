@@ -14,10 +14,10 @@ from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
-from holdfast.core import request_data
 from holdfast.core.audit import AuditBroker
 from holdfast.core.audit.hashing import KEY_PATH, Hasher
-from holdfast.core.plugin import batches
+from holdfast.core.pipeline import request_data
+from holdfast.core.plugin.helpers import batches
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.asgi import App, Event
@@ -221,7 +221,7 @@ async def test_the_time_spent_on_a_large_body_counts_towards_the_age_of_its_requ
 
 async def test_a_batch_yields_by_time_and_not_by_count(monkeypatch: pytest.MonkeyPatch) -> None:
     clock_s, order = 0.0, list[str]()
-    monkeypatch.setattr("holdfast.core.plugin.batches.time.perf_counter", lambda: clock_s)
+    monkeypatch.setattr("holdfast.core.plugin.helpers.batches.time.perf_counter", lambda: clock_s)
 
     async def serve(_: object) -> dict[str, Any]:
         nonlocal clock_s

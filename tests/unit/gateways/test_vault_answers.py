@@ -4,14 +4,14 @@ import json
 
 import pytest
 
-from holdfast.core.mounts import NO_ROUTE
+from holdfast.common import json_codec
+from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.pipeline.write_path import REFUSED_BY
 from holdfast.core.request import Operation, RawBody, Response
-from holdfast.core.write_path import REFUSED_BY
 from holdfast.gateways.vault.differences import why_absent
 from holdfast.gateways.vault.health import health_answer, split_query
 from holdfast.gateways.vault.refusals import refusal
 from holdfast.gateways.vault.responses import NOT_THERE, NOTHING, answer_of
-from holdfast.proto import json_codec
 from holdfast.proto.errors import (
     AlreadyExists,
     AlreadyInitialized,

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from holdfast.core.idempotency import RETRY_AGE_MS_MAX
+from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.request import Operation, Request, RequestId, Response
 from holdfast.gateways.common import elections
 from holdfast.gateways.common.elections import Elections

@@ -9,13 +9,13 @@ from support.core_node import CoreNode
 from support.gateway import Meter, answered, told
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.mounts import NO_ROUTE
+from holdfast.common.json_codec import loads, parse_object
+from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.common.interceptor import Intake, Interceptor
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import NotFound, ShareRejected
-from holdfast.proto.json_codec import loads, parse_object
 
 
 @pytest.mark.parametrize(("bytes_max", "status"), [(1_000, 429), (3_000, 204)])

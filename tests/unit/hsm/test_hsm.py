@@ -19,7 +19,7 @@ from holdfast.cluster.hsm import processes
 from holdfast.cluster.hsm.orders import HsmSettings
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.core.plugin.contract import inline
-from holdfast.core.plugin.hsm import TAKEN_S
+from holdfast.core.plugin.helpers.crypto.hsm import TAKEN_S
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.engines.transit.key_types import TYPES, generate, import_form

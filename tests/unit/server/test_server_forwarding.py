@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from support.examples import examples
 from support.front_end import Switchboard
 
-from holdfast.core import response_codec
+from holdfast.core.pipeline import response_codec
 from holdfast.core.request import Consistency, Operation, RawBody, Request, RequestId, Response
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotLeader, OutcomeUnknown
 from holdfast.server.forwarding import (

@@ -6,8 +6,8 @@ from support.front_end import FrontEndNode, Refused, serving_node, two_nodes
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.seal.generate_root import make_otp
-from holdfast.core import actions
 from holdfast.core.audit import AuditBroker
+from holdfast.core.pipeline import node_operations as actions
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.proto.v1 import keys_pb2 as pb
 from holdfast.proto.v1 import kv_pb2, sys_pb2
@@ -70,7 +70,7 @@ async def test_a_root_token_is_made_without_a_token_and_opens_everything() -> No
         request = pb.GenerateRootUpdateRequest(nonce=began.state.nonce, share=node.shares[0])
         done = await node.call(node.keys.GenerateRootUpdate, request)
         assert done.complete
-        from holdfast.client.cli.operator_keys import decode_token
+        from holdfast.client.cli.operator.keys import decode_token
 
         node.token = decode_token(done.encoded_token, otp)
         await node.call(node.kv.Put, kv_pb2.PutRequest(mount="secret", path="a", data=b"{}"))

@@ -1,0 +1,1 @@
+"""Code that several auth methods share."""

@@ -1,0 +1,315 @@
+"""Asking a directory who somebody is: one connection, TLS before anything is said, bounds on time. Blocks."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+import msgspec
+
+from holdfast.auth.common import ldap_account
+from holdfast.common.tls import describe_failure
+from holdfast.core.plugin.helpers.ldap import Place, open_connection
+from holdfast.proto.errors import InvalidArgument, Unavailable
+
+GROUPS_MAX = 1000
+
+NAMES_MAX = 64
+"""How many of an entry's user names are considered: each takes two searches."""
+
+_UPN, _SAM = "userprincipalname", "samaccountname"
+
+WAITS_S = 20
+"""How long a login waits for a server at most, in seconds."""
+
+_NO = (
+    "InvalidCredentials", "InappropriateAuthentication", "UnwillingToPerform", "ConstraintViolation", "NoSuchObject",
+    "InvalidDNSyntax", "InsufficientAccessRights",
+)  # fmt: skip
+"""How directories refuse somebody: an account that is locked, or has no password, must look like no account."""
+
+USERS = "({{.UserAttr}}={{.Username}})"
+GROUPS = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
+"""What finds people and their groups where the configuration does not say."""
+
+
+class Directory(Place, frozen=True, kw_only=True):
+    """See `ldap._DIRECTORY`."""
+
+    binddn: str = ""
+    bindpass: str = ""
+    userdn: str = ""
+    userattr: str = "cn"
+    userfilter: str = ""
+    discoverdn: bool = False
+    upndomain: str = ""
+    groupdn: str = ""
+    groupfilter: str = ""
+    groupattr: str = "cn"
+    max_page_size: int = 0
+
+    def __repr__(self) -> str:
+        return "<Directory>"
+
+    @property
+    def searches(self) -> bool:
+        """Whether an entry can be found without its password."""
+        return bool(self.binddn or self.discoverdn)
+
+    @property
+    def alias_attribute(self) -> str:
+        """The attribute that identifies a person. In Active Directory the default, cn, is a display name."""
+        attribute = self.userattr.lower()
+        return _UPN if self.upndomain and attribute == "cn" else attribute
+
+    def check(self) -> None:
+        """See Place."""
+        super().check()
+        if not self.userdn and not self.upndomain:
+            raise InvalidArgument("userdn is missing: say below which entry people are", field="userdn")
+
+
+class Person(msgspec.Struct, frozen=True):
+    """A directory entry that a user name led to.
+
+    alias: the canonical name as the directory spells it; empty if the name that was asked for is all that is known.
+    names: the user names, in lower case, that lead to this entry and are no other entry's canonical name.
+    problem: why the entry has no usable canonical name; empty if it has one.
+    expires: when the account expires, in Unix seconds.
+    has_password: whether the search account sees that the entry has a userPassword. The value is never read.
+    """
+
+    dn: str
+    groups: tuple[str, ...]
+    alias: str = ""
+    names: tuple[str, ...] = ()
+    problem: str = ""
+    disabled: bool = False
+    expires: float | None = None
+    has_password: bool = False
+
+
+class _Entry(NamedTuple):
+    dn: str
+    attributes: ldap_account.Attributes
+
+
+def recognise(directory: Directory, name: str, password: str) -> Person | None:
+    """Who has this name and password; None when nobody has. Raises Unavailable when the directory cannot be asked."""
+    if not password:  # which many directories take for "nobody in particular", and answer with success
+        return None
+    return _somewhere(directory, name, password)
+
+
+def look_up(directory: Directory, name: str) -> Person | None:
+    """Who has this name, for whoever has recognised them otherwise. Raises as `recognise`."""
+    return _somewhere(directory, name, None)
+
+
+def canonical_name(directory: Directory, name: str) -> str:
+    """Resolve a user name before its password is tried; "" if it has no canonical name. Raises as `recognise`."""
+    found = _somewhere(directory, name, None, alias_only=True)
+    return "" if found is None else found.alias.lower()
+
+
+def _somewhere(directory: Directory, name: str, password: str | None, *, alias_only: bool = False) -> Person | None:
+    """What the first server says that answers. password: None for one that nobody has to show."""
+    try:
+        import ldap3
+        from ldap3.core import exceptions
+    except ImportError:
+        raise Unavailable("logins by LDAP need a library: pip install 'holdfast-secrets[ldap]' on every node") from None
+    reason = ""
+    for url in directory.urls():
+        try:
+            return _asked(ldap3, directory, url, name, password, alias_only=alias_only)
+        except _Refused:
+            raise Unavailable(
+                "the directory does not take binddn with bindpass: write the configuration anew"
+            ) from None
+        except (exceptions.LDAPException, OSError) as error:
+            reason = describe_failure(error)
+    raise Unavailable(f"the directory cannot be asked: {reason}")
+
+
+def _asked(
+    ldap3: Any, directory: Directory, url: str, name: str, password: str | None, *, alias_only: bool
+) -> Person | None:
+    waits_s = min(directory.request_timeout or WAITS_S, WAITS_S)
+    server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=waits_s)
+    options = {
+        "receive_timeout": waits_s, "raise_exceptions": True, "read_only": True,
+        "auto_referrals": False, "auto_range": False, "check_names": False,
+    }  # fmt: skip
+    first = ldap3.Connection(server, **options)
+    try:
+        open_connection(first, directory)
+        entry = None
+        if directory.searches:
+            _search_as(ldap3, first, directory)
+            entry = _find(ldap3, first, directory, name)
+            if entry is None:
+                return None
+            if alias_only:
+                return _identify(ldap3, first, directory, name, entry)
+            dn = entry.dn
+        elif directory.upndomain:
+            dn = f"{name}@{directory.upndomain}"
+        else:
+            dn = f"{directory.userattr}={_in_dn(ldap3, name)},{directory.userdn}"
+        try:
+            if password is not None:
+                first.rebind(user=dn, password=password, authentication=ldap3.SIMPLE)
+        except tuple(getattr(ldap3.core.exceptions, f"LDAP{name}Result") for name in _NO):
+            return None
+        if directory.binddn:  # who may see the groups
+            _search_as(ldap3, first, directory)
+        if entry is None and directory.upndomain and directory.userdn:
+            entry = _find(ldap3, first, directory, name)
+            if entry is None:
+                return None
+        if entry is None:  # the name is part of the DN, so no other name leads to this entry
+            return Person(dn, _groups(ldap3, first, directory, [name], dn))
+        return _describe(ldap3, first, directory, name, entry)
+    finally:
+        left = first.socket
+        with suppress(ldap3.core.exceptions.LDAPException, OSError):
+            first.unbind()
+        if left is not None:  # which the library leaves open when a connection does not come about
+            left.close()
+
+
+class _Refused(Exception):
+    """The directory does not let us search."""
+
+
+def _search_as(ldap3: Any, connection: Any, directory: Directory) -> None:
+    """Be who searches."""
+    who = ldap3.SIMPLE if directory.binddn else ldap3.ANONYMOUS
+    try:
+        connection.rebind(user=directory.binddn or None, password=directory.bindpass or None, authentication=who)
+    except ldap3.core.exceptions.LDAPInvalidCredentialsResult:
+        raise _Refused from None
+
+
+def _search(connection: Any, base: str, search_filter: str, scope: Any, attributes: Sequence[str]) -> list[_Entry]:
+    """Return up to two entries, which is enough to tell whether a filter is ambiguous."""
+    connection.search(base, search_filter, scope, attributes=list(attributes), size_limit=2)
+    return [
+        _Entry(
+            str(one["dn"]),
+            {
+                name.lower(): [value.decode(errors="replace") for value in values or ()]
+                for name, values in one["raw_attributes"].items()
+            },
+        )
+        for one in connection.response or ()
+        if one.get("type") == "searchResEntry"
+    ]
+
+
+def _user_filters(directory: Directory) -> list[tuple[str, str]]:
+    """List the filters that find a user, in order, each with the suffix that the user name gets."""
+    attribute = "userPrincipalName" if directory.upndomain else directory.userattr
+    template = re.sub(r"\{\{\s*\.UserAttr\s*\}\}", attribute, directory.userfilter or USERS)
+    filters = [(template, f"@{directory.upndomain}" if directory.upndomain else "")]
+    if directory.upndomain and not directory.searches and not directory.userfilter:
+        filters.append((f"({_SAM}={{{{.Username}}}})", ""))  # Active Directory also binds SAMACCOUNTNAME@DOMAIN
+    return filters
+
+
+def _name_patterns(directory: Directory) -> list[tuple[str, re.Pattern[str]]]:
+    return [
+        one for template, suffix in _user_filters(directory) for one in ldap_account.name_patterns(template, suffix)
+    ]
+
+
+def _find(ldap3: Any, connection: Any, directory: Directory, name: str) -> _Entry | None:
+    """Return the entry of a user name, or None unless there is exactly one."""
+    names = (attribute for attribute, _ in _name_patterns(directory))
+    attributes = sorted({directory.alias_attribute, *names, *ldap_account.STATE_ATTRIBUTES})
+    for template, suffix in _user_filters(directory):
+        search_filter = _filled(ldap3, template, Username=name + suffix)
+        if entries := _search(connection, directory.userdn, search_filter, ldap3.SUBTREE, attributes):
+            return entries[0] if len(entries) == 1 else None
+    return None
+
+
+def _alias_suffix(directory: Directory) -> str:
+    """The part of the identifying value that the alias omits."""
+    return "" if directory.alias_attribute == directory.userattr.lower() else f"@{directory.upndomain}".lower()
+
+
+def _belongs_to_another(ldap3: Any, connection: Any, directory: Directory, alias: str, dn: str) -> bool:
+    """Whether an entry other than `dn` has this canonical name."""
+    values = sorted({alias, alias.lower(), alias + _alias_suffix(directory)})
+    tests = "".join(f"({directory.alias_attribute}={ldap3.utils.conv.escape_filter_chars(one)})" for one in values)
+    entries = _search(connection, directory.userdn, f"(|{tests})", ldap3.SUBTREE, [ldap3.NO_ATTRIBUTES])
+    return any(entry.dn != dn for entry in entries)
+
+
+def _identify(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
+    """Return the person with the canonical name only, or with the reason why there is none."""
+    alias = ldap_account.canonical_value(entry.dn, directory.alias_attribute, entry.attributes)
+    if (suffix := _alias_suffix(directory)) and alias.lower().endswith(suffix):
+        alias = alias[: -len(suffix)]
+    if not alias and directory.userfilter:
+        return Person(entry.dn, (), problem="the entry has no readable value of userattr")
+    if alias and alias.lower() != name and _belongs_to_another(ldap3, connection, directory, alias, entry.dn):
+        return Person(entry.dn, (), problem="another entry has the same value of userattr: choose a unique attribute")
+    return Person(entry.dn, (), alias=alias)
+
+
+def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
+    """Return everything about an entry. The result does not depend on which of the entry's names was used."""
+    person = _identify(ldap3, connection, directory, name, entry)
+
+    def is_own(candidate: str) -> bool:
+        """Users may be able to edit an attribute such as mail: its value must not give them another user's name."""
+        found = entry if candidate == name else _find(ldap3, connection, directory, candidate)
+        if found is None or found.dn != entry.dn:
+            return False
+        is_alias = candidate == person.alias.lower()
+        return is_alias or not _belongs_to_another(ldap3, connection, directory, candidate, entry.dn)
+
+    candidates = dict.fromkeys((name, *ldap_account.candidate_names(entry.attributes, _name_patterns(directory))))
+    names = tuple(filter(is_own, list(candidates)[:NAMES_MAX]))
+    # Without binddn a login searches as the user and a renewal anonymously, so their results cannot be compared.
+    with_password = directory.binddn and _search(
+        connection, entry.dn, "(userPassword=*)", ldap3.BASE, [ldap3.NO_ATTRIBUTES]
+    )
+    return msgspec.structs.replace(
+        person,
+        groups=_groups(ldap3, connection, directory, [name, *names], entry.dn),
+        names=names,
+        disabled=ldap_account.is_disabled(entry.attributes),
+        expires=ldap_account.expiry(entry.attributes),
+        has_password=bool(with_password),
+    )
+
+
+def _groups(ldap3: Any, connection: Any, directory: Directory, usernames: Sequence[str], dn: str) -> tuple[str, ...]:
+    if not directory.groupdn:
+        return ()
+    filters = sorted({_filled(ldap3, directory.groupfilter or GROUPS, UserDN=dn, Username=name) for name in usernames})
+    asked = filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
+    connection.search(directory.groupdn, asked, ldap3.SUBTREE, attributes=[directory.groupattr], size_limit=GROUPS_MAX)
+    names: list[str] = []
+    for one in connection.response or ():
+        if one.get("type") == "searchResEntry":
+            values = one["attributes"].get(directory.groupattr) or []
+            names += [str(value) for value in (values if isinstance(values, list) else [values])]
+    return tuple(names)
+
+
+def _filled(ldap3: Any, template: str, **facts: str) -> str:
+    """A filter for somebody, whose name stays a name in it."""
+    for name, value in facts.items():
+        template = template.replace(f"{{{{.{name}}}}}", ldap3.utils.conv.escape_filter_chars(value))
+    return template
+
+
+def _in_dn(ldap3: Any, name: str) -> str:
+    return str(ldap3.utils.dn.escape_rdn(name))

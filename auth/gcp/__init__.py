@@ -1,0 +1,5 @@
+"""The `gcp` auth method."""
+
+from holdfast.auth.gcp.engine import GcpMethod
+
+__all__ = ["GcpMethod"]

@@ -1,0 +1,102 @@
+"""What Google Cloud knows of an instance beside what its token says: its labels, and the groups that it is in. These
+functions block."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any, NamedTuple
+from urllib.parse import quote, urlencode
+
+import jwt
+import msgspec
+
+from holdfast.auth.common.http_client import ask, check_url
+from holdfast.auth.common.rejections import Refused
+from holdfast.core.plugin import Redacted
+from holdfast.proto.errors import InvalidArgument, Unavailable
+
+_WHO = "Google Cloud"
+_GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
+_SCOPE = "https://www.googleapis.com/auth/compute.readonly"
+_TOKEN_S = 3600
+
+
+class Credentials(Redacted, frozen=True, kw_only=True):
+    """Who asks: what a credentials file says."""
+
+    client_email: str
+    private_key: str
+    token_uri: str
+    private_key_id: str = ""
+
+
+def read_credentials(text: str) -> Credentials:
+    """What a credentials file says. Raises InvalidArgument."""
+    try:
+        found = msgspec.json.decode(text, type=Credentials)
+        assertion(found, datetime.fromtimestamp(0))  # noqa: DTZ006  (any will do)
+    except (msgspec.DecodeError, ValueError, TypeError, jwt.PyJWTError):
+        # Not chained: the cause may quote the key.
+        raise InvalidArgument(
+            "credentials must be the JSON of a service account's key, with client_email, private_key and token_uri",
+            field="credentials",
+        ) from None
+    check_url(found.token_uri, "credentials")
+    return found
+
+
+def assertion(credentials: Credentials, now: datetime) -> str:
+    """What an access token is asked for with (RFC 7523)."""
+    at = int(now.timestamp())
+    claims = {
+        "iss": credentials.client_email, "scope": _SCOPE, "aud": credentials.token_uri, "iat": at, "exp": at + _TOKEN_S,
+    }  # fmt: skip
+    return jwt.encode(claims, credentials.private_key, "RS256", headers={"kid": credentials.private_key_id})
+
+
+def access_token(credentials: Credentials, now: datetime) -> str:
+    """Raises Unavailable."""
+    body = urlencode({"grant_type": _GRANT, "assertion": assertion(credentials, now)})
+    form = (("Content-Type", "application/x-www-form-urlencoded"),)
+    found = ask(_WHO, credentials.token_uri, "", body, form).get("access_token")
+    if not isinstance(found, str):
+        raise Unavailable("Google Cloud gives no token for the credentials in config")
+    return found
+
+
+class Place(NamedTuple):
+    """Which instance it is, by what its token has said."""
+
+    project: str
+    zone: str
+    name: str
+    id: str
+
+
+def check(compute: str, token: str, shown: Place, labels: Sequence[str], groups: Sequence[str]) -> None:
+    """Raise Refused unless an instance has some labels, and is in one of some groups where there are any. compute:
+    where the API is. Raises Unavailable."""
+    project = f"{compute}/compute/v1/projects/{quote(shown.project, safe=':')}"
+    zone, name = quote(shown.zone, safe=""), quote(shown.name, safe="")
+    headers = (("Authorization", f"Bearer {token}"),)
+    found = ask(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
+    if str(found.get("id", "")) != shown.id:  # another may have its name by now
+        raise Refused("Google Cloud does not know the instance")
+    has = {f"{key}:{value}" for key, value in (found.get("labels") or {}).items()}
+    if missing := [label for label in labels if label not in has]:
+        raise Refused(f"bound_labels wants {missing[0]}, and the instance has another or none")
+    own = str(found.get("selfLink", ""))
+    places = (f"zones/{zone}", f"regions/{zone.rpartition('-')[0]}")
+    if groups and not any(
+        own in _members(f"{project}/{place}", group, own, headers) for group in groups for place in places
+    ):
+        raise Refused("bound_instance_groups holds none of its groups")
+
+
+def _members(place: str, group: str, instance: str, headers: Sequence[tuple[str, str]]) -> Sequence[Any]:
+    """The instances of a group, as far as they are this one."""
+    only = urlencode({"filter": f"instance eq {instance}"})
+    asked = f"{place}/instanceGroups/{quote(group, safe='')}/listInstances?{only}"
+    found = ask(_WHO, asked, "", "{}", headers, (404,)).get("items")
+    return [one.get("instance") for one in found or () if isinstance(one, dict)]

@@ -1,0 +1,1 @@
+"""`holdfast kv` and its subcommands."""

@@ -1,0 +1,1 @@
+"""`holdfast login` and its methods."""

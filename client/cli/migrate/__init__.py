@@ -1,0 +1,1 @@
+"""`holdfast migrate` and its sources."""

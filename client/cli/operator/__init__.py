@@ -1,0 +1,1 @@
+"""`holdfast operator` and its subcommands."""

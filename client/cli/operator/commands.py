@@ -1,0 +1,197 @@
+"""`holdfast operator`: the keys of a cluster, the seal of a node, and the members."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, unasked_option
+from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, tell
+from holdfast.client.cli.output import table
+from holdfast.client.cli.status import status_facts, status_text
+from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import HoldfastError
+
+if TYPE_CHECKING:
+    from holdfast.client.operator_results import ClusterUnseal
+
+
+@click.group("operator", cls=Group, context_settings=SETTINGS)
+def operator() -> None:
+    """Initialise, unseal and seal nodes, and manage the cluster.
+
+    \b
+    Examples:
+      holdfast operator init
+      holdfast operator unseal
+      holdfast operator raft list-peers
+    """
+
+
+operator.add_later(
+    {
+        "diagnose": "holdfast.client.cli.operator.diagnose:diagnose",
+        "drill": "holdfast.client.cli.operator.drill:drill",
+        "feature-level": "holdfast.client.cli.operator.feature_level:feature_level",
+        "generate-root": "holdfast.client.cli.operator.keys:generate_root",
+        "members": "holdfast.client.cli.operator.raft:list_peers",  # Vault's word
+        "key-status": "holdfast.client.cli.operator.rotate:key_status",
+        "pki": "holdfast.client.cli.operator.pki:pki",
+        "raft": "holdfast.client.cli.operator.raft:raft",
+        "replication": "holdfast.client.cli.operator.replication:replication",
+        "rekey": "holdfast.client.cli.operator.keys:rekey",
+        "rotate": "holdfast.client.cli.operator.rotate:rotate",
+        "rotate-config": "holdfast.client.cli.operator.rotate:rotate_config",
+        "seal-provider": "holdfast.client.cli.operator.seal_provider:seal_provider",
+    }
+)
+
+
+@operator.command(context_settings=SETTINGS)
+@click.option("-n", "--key-shares", type=click.IntRange(1, 255), default=5, show_default=True, help="Shares to make.")
+@click.option("-t", "--key-threshold", type=click.IntRange(1, 255), help="Shares that unseal a node.  [default: 3]")
+@click.option("--status", is_flag=True, help="Only say whether it was done. Exit code: 0 yes, 2 no, 1 error.")
+@pass_app
+def init(app: App, key_shares: int, key_threshold: int | None, status: bool) -> None:  # noqa: FBT001
+    """Make the cluster's keys, once in its life. Prints the only copy of the shares and of the root token.
+
+    \b
+    Examples:
+      holdfast operator init
+      holdfast operator init -key-shares=1 -key-threshold=1
+      holdfast operator init -status
+    """
+    if status:
+        click.get_current_context().exit(_show_whether_initialized(app))
+    threshold = min(3, key_shares) if key_threshold is None else key_threshold
+    if threshold > key_shares or (threshold == 1 and key_shares > 1):
+        raise LocalError("the threshold must be from 2 to the number of shares, or 1 with one share.", field="-t")
+    with app.client() as client:
+        made = client.sys.init(shares=key_shares, threshold=threshold)
+    value = {
+        "unseal_keys": list(made.shares),
+        "unseal_keys_b64": list(made.shares),  # Vault's name; `operator unseal` takes them as they are
+        "unseal_shares": len(made.shares),
+        "unseal_threshold": threshold,
+        "root_token": made.root_token,
+    }
+    lines = [f"Unseal Key {number}: {share}" for number, share in enumerate(made.shares, 1)]
+    lines += ["", f"Initial Root Token: {made.root_token}", ""]
+    lines.append(
+        f"Nobody has another copy. Give each of the {len(made.shares)} keys to a different keeper and keep the token "
+        f"safe.\nAny {threshold} of the keys unseal a node (holdfast operator unseal), each time it was sealed or "
+        "restarted;\nwithout them the data cannot be read again."
+    )
+    app.show(value, lambda: "\n".join(lines))
+
+
+@operator.command(context_settings=SETTINGS)
+@click.argument("share", required=False)
+@click.option("--reset", is_flag=True, help="Forget the keys given so far.")
+@click.option("--cluster", is_flag=True, help="Unseal every node with this one ceremony.")
+@pass_app
+def unseal(app: App, share: str | None, reset: bool, cluster: bool) -> None:  # noqa: FBT001
+    """Give the node one unseal key: asked for unseen, or - for standard input.
+
+    With -cluster the key is given for all nodes: once enough keys are, this node is unsealed and unseals every other
+    one that it reaches. Give every key of the ceremony that way, to one node; it may be one that is unsealed already.
+    The exit code is 2 when a node stayed sealed.
+
+    \b
+    Examples:
+      holdfast operator unseal
+      holdfast operator unseal - < key-1
+      holdfast operator unseal -cluster
+      holdfast operator unseal -reset
+    """
+    if reset and share is not None:
+        raise LocalError("give a key or -reset, not both.", field="-reset")
+    if reset and cluster:
+        raise LocalError("give -cluster or -reset, not both.", field="-reset")
+    if not reset:
+        share = app.key_share(share)
+    if cluster:
+        _unseal_cluster(app, share or "")
+        return
+    with app.client() as client:
+        status = client.sys.unseal(share or "", reset=reset)
+    app.show(status_facts(status), lambda: status_text(status))
+
+
+def _unseal_cluster(app: App, share: str) -> None:
+    with app.client() as client:
+        ceremony = client.sys.unseal_cluster(share)
+    app.show(_ceremony_facts(ceremony), lambda: _ceremony_text(ceremony))
+    if not all(member.unsealed for member in ceremony.members):
+        click.get_current_context().exit(EXIT_REMOTE)
+
+
+def _ceremony_facts(ceremony: ClusterUnseal) -> dict[str, Any]:
+    members = [
+        {"node_id": m.node_id, "unsealed": m.unsealed, "already": m.already, "reason": m.reason or None}
+        for m in ceremony.members
+    ]
+    return {**status_facts(ceremony.status), "cluster_done": ceremony.done, "members": members}
+
+
+def _ceremony_text(ceremony: ClusterUnseal) -> str:
+    if ceremony.status.nonce and not ceremony.done:
+        more = ceremony.status.threshold - ceremony.status.progress
+        return (
+            f"{status_text(replace(ceremony.status, next_step=''))}\n\nMore keys are needed to unseal the cluster."
+            f" Give {more} more to this node: `holdfast operator unseal -cluster`."
+        )
+    status = status_text(ceremony.status)
+    if not ceremony.done:
+        return f"{status}\n\nOnly this node was unsealed: a key of this ceremony was given without -cluster."
+    outcomes = {True: "unsealed", False: "still sealed"}
+    rows = [
+        (m.node_id, "was unsealed already" if m.already else outcomes[m.unsealed], m.reason) for m in ceremony.members
+    ]
+    return f"{status}\n\n{table(('Node', 'Outcome', 'Reason'), rows)}"
+
+
+@operator.command(context_settings=SETTINGS)
+@unasked_option
+@pass_app
+def seal(app: App) -> None:
+    """Make the node drop its keys. It serves nothing until it is unsealed, and goes on replicating.
+
+    \b
+    Example:
+      holdfast operator seal
+    """
+    with app.client() as client:
+        client.sys.seal()
+    app.say("The node is sealed.")
+
+
+@operator.command("step-down", context_settings=SETTINGS)
+@pass_app
+def step_down(app: App) -> None:
+    """Make the leader hand over to another node.
+
+    \b
+    Example:
+      holdfast operator step-down
+    """
+    with app.client() as client:
+        successor = client.sys.step_down()
+    value: dict[str, Any] = {"new_leader_id": successor or None}
+    text = f"{successor} leads now." if successor else "The leader stepped down; another node is being elected."
+    app.show(value, lambda: text)
+
+
+def _show_whether_initialized(app: App) -> int:
+    """Answers `operator init -status`; the exit code."""
+    try:
+        with app.client(max_retries=0) as client:
+            initialized = client.sys.seal_status().initialized
+    except HoldfastError as error:
+        click.echo(tell(error, app.format), err=True)
+        return EXIT_LOCAL
+    text = "The cluster is initialised." if initialized else "The cluster is not initialised: `holdfast operator init`."
+    app.show({"initialized": initialized}, lambda: text)
+    return 0 if initialized else EXIT_REMOTE

@@ -1,0 +1,207 @@
+"""`holdfast operator raft`: the members of the cluster."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import TYPE_CHECKING
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, unasked_option
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.operator.raft_autopilot import autopilot, why_unreached
+from holdfast.client.cli.operator.raft_join import become_node, how_to_join, joining_options
+from holdfast.client.cli.operator.raft_join_token import join_token
+from holdfast.client.cli.operator.raft_recover import recover
+from holdfast.client.cli.operator.snapshot import snapshot
+from holdfast.client.cli.output import pairs, table
+from holdfast.client.config import parse_address
+from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import HoldfastError
+
+if TYPE_CHECKING:
+    from holdfast.client.operator_results import Peer, PeerList, ReplicaState
+
+
+CLUSTER_PORT = 8201
+"""The port for the other nodes, where an address names none."""
+
+
+@click.group(cls=Group, context_settings=SETTINGS)
+def raft() -> None:
+    """Show and change the members of the cluster.
+
+    \b
+    Example:
+      holdfast operator raft list-peers
+    """
+
+
+raft.add_command(recover)
+raft.add_command(join_token)
+
+
+@raft.command(context_settings=SETTINGS)
+@click.argument("node_id")
+@click.argument("cluster_address", required=False, metavar="CLUSTER_ADDRESS")
+@click.argument("api_address", required=False, metavar="API_ADDRESS")
+@click.option("--force", is_flag=True, help="Add the node though nothing answers at its cluster address yet.")
+@joining_options
+@pass_app
+def join(
+    app: App, /, node_id: str, cluster_address: str | None, api_address: str | None, *, force: bool, **options: str
+) -> None:
+    """Add a node, named as in its node.yaml. It votes as soon as it has caught up.
+
+    It is the cluster that is asked (-address), and the new node that is named; a node does not ask to be let in. So
+    Vault's `join https://NODE` joins nothing here: it says whether that node is a member, and what to type if not.
+
+    With -join-token it is the other way round: run on the new machine, this makes it the node, and needs nothing but
+    the token. Its key is made there; its certificate, the CA and node.yaml are written to -config-dir.
+
+    \b
+    Examples:
+      holdfast operator raft join node-4 10.0.0.4:8201 10.0.0.4:8200
+      holdfast operator raft join node-4 10.0.0.4:8201 10.0.0.4:8200 -join-token=@join.txt
+    """
+    if cluster_address is None or api_address is None:
+        if "://" in node_id:
+            _show_other_node(app, node_id)
+            return
+        raise click.UsageError("Name the new node: its id, its cluster address and its API address.")
+    cluster_address, api_address = parse_address(cluster_address, CLUSTER_PORT), parse_address(api_address)
+    if options["join_token"]:
+        if force:
+            raise click.UsageError("-force goes without -join-token.")
+        become_node(app, node_id, cluster_address, api_address, options)
+    unused = next((name for name, value in options.items() if value), None)
+    if unused is not None:
+        raise click.UsageError(f"-{unused.replace('_', '-')} goes with -join-token.")
+    with app.client() as client:
+        index = client.raft.join(node_id, cluster_address=cluster_address, api_address=api_address, force=force)
+    app.show(
+        {"data": {"node_id": node_id, "index": index}},
+        lambda: f"{node_id} joined. It votes once it has caught up; unseal it so that it serves.",
+    )
+
+
+def _show_other_node(app: App, url: str) -> None:
+    """Vault's `join https://NODE`: done when the node is a member. Raises LocalError with what to type when not."""
+    address = parse_address(url)
+    with app.client() as client:
+        try:
+            peers = client.raft.list_peers().peers
+        except HoldfastError:
+            peers = ()
+    known = next((peer.node_id for peer in peers if parse_address(peer.api_address) == address), None)
+    if known is None:
+        raise LocalError(how_to_join(address), field="node_id")
+    text = f"{known} at {address} is a member of this cluster. There is nothing to do."
+    app.show({"data": {"node_id": known, "joined": True}}, lambda: text)
+
+
+@raft.command("list-peers", context_settings=SETTINGS)
+@pass_app
+def list_peers(app: App) -> None:
+    """Show the members as the leader sees them.
+
+    \b
+    Examples:
+      holdfast operator raft list-peers
+      holdfast operator raft list-peers -format=json
+      holdfast operator members
+    """
+    with app.client() as client:
+        known = client.raft.list_peers()
+    app.show(_value(known), lambda: _text(known))
+
+
+@raft.command("remove-peer", context_settings=SETTINGS)
+@click.argument("node_id", shell_complete=completers.peers)
+@click.option("--force", is_flag=True, help="Remove it although no write is answered until others have caught up.")
+@unasked_option
+@pass_app
+def remove_peer(app: App, node_id: str, *, force: bool) -> None:
+    """Remove a node from the cluster for good.
+
+    Refused while the voters that are left have no healthy majority: start them, or remove those that are dead first.
+
+    \b
+    Example:
+      holdfast operator raft remove-peer node-4
+    """
+    with app.client() as client:
+        index = client.raft.remove_peer(node_id, force=force)
+    app.show({"data": {"node_id": node_id, "index": index}}, lambda: f"{node_id} is no member any more.")
+
+
+raft.add_command(snapshot)
+raft.add_command(autopilot)
+
+
+@raft.command(context_settings=SETTINGS)
+@pass_app
+def replica(app: App) -> None:
+    """Show the digest of a node's state, to compare nodes with.
+
+    Concerns the node of the first address, sealed or not, and needs no token. Two nodes that have applied up to the
+    same index must show the same digests.
+
+    \b
+    Example:
+      holdfast operator raft replica -address=node-1.example.org:8200
+    """
+    with app.client() as client:
+        state = client.raft.replica_state()
+    app.show({"data": {**asdict(state), "differing": list(state.differing)}}, lambda: _replica_text(state))
+
+
+def _value(known: PeerList) -> dict[str, object]:
+    servers = [
+        {
+            "node_id": peer.node_id,
+            "address": peer.cluster_address,
+            "api_address": peer.api_address,
+            "leader": peer.leader,
+            "voter": peer.voter,
+            "connected": peer.connected,
+            "eligible": peer.eligible,
+            "match_index": peer.match_index,
+            "last_contact_ms": peer.last_contact_ms,
+        }
+        for peer in known.peers
+    ]
+    facts = {"term": known.term, "commit_index": known.commit_index, "applied_index": known.applied_index}
+    return {"data": {"config": {"index": known.index, "servers": servers}, **facts}}
+
+
+def _text(known: PeerList) -> str:
+    headings = ["Node", "Cluster Address", "API Address", "State", "Voter", "Unsealed", "Behind", "Last Contact"]
+    unreached = [
+        why_unreached(peer.node_id, peer.cluster_address, peer.last_contact_ms / 1000)
+        for peer in known.peers
+        if not (peer.leader or peer.connected or peer.match_index)
+    ]
+    return "\n".join([table(headings, [_row(peer, known) for peer in known.peers]), *filter(None, unreached)])
+
+
+def _row(peer: Peer, known: PeerList) -> list[object]:
+    state = "leader" if peer.leader else "follower" if peer.connected else "unreachable"
+    contact = "-" if peer.leader else f"{peer.last_contact_ms / 1000:.1f}s ago"
+    behind = max(0, known.commit_index - peer.match_index)
+    eligible = peer.eligible if peer.leader or peer.connected else "unknown"
+    return [peer.node_id, peer.cluster_address, peer.api_address, state, peer.voter, eligible, behind, contact]
+
+
+def _replica_text(state: ReplicaState) -> str:
+    rows: dict[str, object] = {
+        "Node": state.node_id,
+        "Applied Index": state.applied_index,
+        "State Digest": state.state_digest,
+        "Log Digest": state.log_digest,
+        "Compared Up To": state.compared_index or "not yet",
+        "Read Again Up To": state.scrubbed_index or "not yet",
+    }
+    if state.differing:
+        rows["Differs From"] = ", ".join(state.differing)
+    return pairs(rows)

@@ -1,0 +1,1 @@
+"""Work outside the request path: periodic jobs, cleanup and worker threads."""

@@ -1,0 +1,1 @@
+"""The mount table, and routing from a request path to its handler."""

@@ -1,0 +1,1 @@
+"""The stages of a request: admission, evaluation, commit and postprocessing."""

@@ -1,0 +1,135 @@
+"""What a handler is given beside its storage: who asks, for what, when, and what it may have done."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.worker_pool import Memo, WorkerPool
+from holdfast.core.mounts.router import Route
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.namespaces import Place
+from holdfast.core.pipeline.call import Call
+from holdfast.core.pipeline.subrequests import access_request
+from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin.contract import AskElsewhere, Compute
+from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.policy import Policy
+from holdfast.core.policy.passwords import password_by
+from holdfast.core.reads.decision_cache import CachedDecision
+from holdfast.core.request import Operation, Request
+from holdfast.core.tokens import Known
+from holdfast.storage.transaction import Transaction
+
+
+class Contexts:
+    """See the module. workers, unauthenticated, outside: see `compute`."""
+
+    def __init__(
+        self,
+        policy: Policy,
+        *,
+        workers: WorkerPool,
+        outside: WorkerPool,
+        unauthenticated: WorkerPool,
+        runtime: Runtime,
+        longest_ttl_s: int = LONGEST_TTL_S,
+    ) -> None:
+        self._policy = policy
+        self._workers = workers
+        self._outside = outside
+        self._unauthenticated = unauthenticated
+        self._runtime = runtime
+        self._longest_ttl_s = longest_ttl_s
+
+    def of(
+        self,
+        call: Call,
+        txn: Transaction,
+        route: Route,
+        known: Known,
+        *,
+        auth_mounts: Container[str],
+        elsewhere: AskElsewhere,
+    ) -> HandlerContext:
+        """What the handler of a route is given."""
+        return HandlerContext(
+            operation=call.request.operation,
+            path=route.path,
+            fields=route.fields,
+            data=route.data,
+            now=self._runtime.now(),
+            random_bytes=self._runtime.random_bytes,
+            options=route.options,
+            caller=known.caller,
+            wrap_ttl_s=call.request.wrap_ttl_s,
+            scope=call.place.scope,
+            remote_address=call.request.remote_address,
+            as_stored=call.request.as_stored,
+            sorted_lists=call.request.lenient,
+            certificates=call.request.certificates,
+            compute=self.compute(call, route),
+            auth_mounts=auth_mounts,
+            allows=partial(self._allows, call.request, call.place.scope, txn, route, known),
+            elsewhere=elsewhere,
+            make_password=partial(password_by, txn, call.place.scope, self._runtime.random_bytes),
+            longest_ttl_s=self._longest_ttl_s,
+            mount_ttl_s=route.mount.config.default_lease_ttl_s if route.mount else 0,
+            mount_max_ttl_s=route.mount.config.max_lease_ttl_s if route.mount else 0,
+        )
+
+    def again(
+        self,
+        kept: CachedDecision,
+        request: Request,
+        txn: Transaction,
+        *,
+        data: Mapping[str, Any],
+        now: datetime,
+        elsewhere: AskElsewhere,
+        compute: Compute | None = None,
+    ) -> HandlerContext:
+        """What the handler of a request is given that was decided on before."""
+        known, route, context = kept.admitted.known, kept.admitted.route, kept.admitted.context
+        scope = kept.place.scope
+        return msgspec.structs.replace(
+            context,
+            data=data,
+            now=now,
+            remote_address=request.remote_address,
+            as_stored=request.as_stored,
+            sorted_lists=request.lenient,
+            certificates=request.certificates,
+            compute=compute or Memo(self._workers),
+            allows=partial(self._allows, request, scope, txn, route, known),
+            elsewhere=elsewhere,
+            make_password=partial(password_by, txn, scope, self._runtime.random_bytes),
+        )
+
+    def compute(self, call: Call, route: Route) -> Compute:
+        """How a handler has expensive work done: by the workers for those with a token, for those without, or for what
+        waits for other servers."""
+        if route.spec.asks_outside:
+            return call.compute(self._outside)
+        return call.compute(self._unauthenticated if call.open else self._workers)
+
+    async def _allows(
+        self,
+        request: Request,
+        scope: Scope,
+        txn: Transaction,
+        route: Route,
+        known: Known,
+        operation: Operation,
+        path: str,
+    ) -> bool:
+        """Whether the caller could do something else in the same mount. See HandlerContext."""
+        asked = msgspec.structs.replace(request, operation=operation, data={}, wrap_ttl_s=0)
+        place = Place(scope, route.mount_path + path)
+        wanted = access_request(asked, place, known, operation, now=self._runtime.now())
+        return (await self._policy.decide(txn, known, wanted)).allowed

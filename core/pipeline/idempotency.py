@@ -1,0 +1,161 @@
+"""Exactly-once writes: a request id names a write, or a read that gives a lease, and the state machine remembers what
+was answered to it.
+
+The record kept under an id binds the answer to what was asked, so that an id used again for something else is refused
+instead of being answered with something else's answer. The record is an envelope with the associated data
+"request:" + key: it opens under its own id only.
+
+How long: records live 120 s of cluster time. A retry is taken up to 60 s after the first attempt, and nothing is
+proposed later than 90 s after it, which leaves 30 s for clocks that run at different speeds.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+import msgspec
+
+from holdfast.core.pipeline import response_codec
+from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.pipeline.request_data import canonical_json
+from holdfast.core.request import Request, RequestId, Response
+from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument, OutcomeUnknown, Unavailable
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, RequestRecord
+from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.keyring import UnknownTerm
+
+CLIENT_BYTES = 16
+
+SEQUENCE_MAX = 2**63 - 1
+
+RETRY_AGE_MS_MAX = 60_000
+"""How old a retry may be, in milliseconds since the first attempt."""
+
+PROPOSE_AGE_MS_MAX = 90_000
+"""How long after its first attempt a request may still be proposed, in milliseconds."""
+
+_FORMAT = 2
+
+_SMALL_RECORD_BYTES = 4096
+
+_NOT_RECORDED = Response(
+    warnings=("the write took effect, but its response was lost and was too large to record: do not repeat the write",)
+)
+
+_DAMAGED = "a request record does not parse: restore this node from its peers"
+
+
+class _Recorded(msgspec.Struct, frozen=True, array_like=True):
+    format: int
+    fingerprint: bytes
+    answer: bytes
+
+
+def check(request_id: RequestId) -> None:
+    """Raise InvalidArgument for a malformed id and FailedPrecondition for a retry that comes too late."""
+    if len(request_id.client) != CLIENT_BYTES:
+        raise InvalidArgument(f"a request id's client is {CLIENT_BYTES} bytes", field="request_id")
+    if not 0 <= request_id.sequence <= SEQUENCE_MAX:
+        raise InvalidArgument(f"a request id's sequence is 0 to {SEQUENCE_MAX}", field="request_id")
+    if request_id.age_ms < 0:
+        raise InvalidArgument("a request id's age is not negative", field="request_id")
+    if request_id.age_ms > RETRY_AGE_MS_MAX:
+        raise FailedPrecondition(
+            f"the first attempt was over {RETRY_AGE_MS_MAX // 1000} s ago, so whether it took effect may be forgotten: "
+            "look whether it did, then send it under a new request id"
+        )
+
+
+def start_deadline(request_id: RequestId | None, timeout_s: float) -> Deadline:
+    """The deadline of a request that is about to wait in a queue. Its age does not grow there, so the time that is left
+    afterwards must become its timeout. Raises as `check`."""
+    if request_id is None:
+        return Deadline(timeout_s)
+    check(request_id)
+    return Deadline(min(timeout_s, (PROPOSE_AGE_MS_MAX - request_id.age_ms) / 1000))
+
+
+def aged(request_id: RequestId, waited_s: float) -> RequestId:
+    """As old as it is if it has waited so long before it was read. Raises Unavailable when it may be too old then."""
+    if not waited_s:
+        return request_id
+    age_ms = request_id.age_ms + round(waited_s * 1000)
+    if age_ms > RETRY_AGE_MS_MAX:
+        raise Unavailable(
+            f"this node stood still for {waited_s:.0f} s, and the request may have waited here as long: send it again"
+        )
+    return msgspec.structs.replace(request_id, age_ms=age_ms)
+
+
+def fingerprint(request: Request) -> bytes:
+    """What was asked, by whom, as 32 bytes."""
+    digest = hashlib.sha256()
+    for part in (request.operation.value.encode(), request.path.encode(), request.token.encode(errors="surrogatepass")):
+        digest.update(len(part).to_bytes(8, "big") + part)
+    digest.update(canonical_json(request).encode())
+    if request.wrap_ttl_s:
+        digest.update(request.wrap_ttl_s.to_bytes(8, "big"))
+    if request.namespace:
+        digest.update(request.namespace.encode(errors="surrogatepass"))
+    if request.mfa:
+        digest.update("\0".join(("", "mfa", *request.mfa)).encode(errors="surrogatepass"))
+    return digest.digest()
+
+
+class Recorder:
+    """The record of one request id. print_: the fingerprint of the request at hand."""
+
+    def __init__(self, barrier: Barrier, request_id: RequestId, print_: bytes) -> None:
+        self.key = barrier.request_key(request_id.client + request_id.sequence.to_bytes(8, "big"))
+        self._barrier = barrier
+        self._fingerprint = print_
+
+    def record(self, response: Response) -> RequestRecord:
+        """What the state machine is to remember."""
+        plain = msgspec.msgpack.encode(_Recorded(_FORMAT, self._fingerprint, response_codec.encode(response)))
+        return RequestRecord(key=self.key, response=self._barrier.encrypt(self._associated, plain))
+
+    def fit(self, batch: Batch) -> Batch:
+        """Return the batch, without the response in its record if that alone makes the batch too large."""
+        if batch.request is None or len(batch.request.response) < _SMALL_RECORD_BYTES:
+            return batch
+        if len(msgspec.msgpack.encode(batch)) <= MAX_BATCH_BYTES:
+            return batch
+        return msgspec.structs.replace(batch, request=self.record(_NOT_RECORDED))
+
+    async def open(self, recorded: bytes) -> Response:
+        """The answer given the first time.
+
+        Raises InvalidArgument when the id was used for another request, Corruption when the record does not open."""
+        try:
+            found = msgspec.msgpack.decode(await self._opened(recorded), type=_Recorded)
+        except MALFORMED:
+            raise Corruption(_DAMAGED) from None
+        if found.format != _FORMAT:
+            raise Corruption(
+                f"a request record has format {found.format}, this build reads {_FORMAT}: upgrade the node"
+            )
+        if found.fingerprint != self._fingerprint:
+            raise InvalidArgument(
+                "the request id was used for another request: use an id for one request only", field="request_id"
+            )
+        try:
+            response = response_codec.decode(found.answer)
+        except response_codec.UnknownForm:
+            raise Corruption(_DAMAGED) from None
+        if response.warnings == _NOT_RECORDED.warnings:
+            raise OutcomeUnknown(_NOT_RECORDED.warnings[0])
+        return response
+
+    async def _opened(self, recorded: bytes) -> bytes:
+        while True:
+            try:
+                return self._barrier.decrypt(self._associated, recorded)
+            except UnknownTerm:
+                if not await self._barrier.refresh():
+                    raise
+
+    @property
+    def _associated(self) -> bytes:
+        return b"request:" + self.key

@@ -1,0 +1,55 @@
+"""Read-only questions about a request, for load shedding and diagnostics. Nothing here grants access or is audited."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from holdfast.core.mounts.table import mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.call import Call
+from holdfast.core.pipeline.committer import Committer
+from holdfast.core.request import Operation, Request
+from holdfast.core.tokens.access_keys import signer_of
+from holdfast.proto.errors import HoldfastError
+
+
+class Inspector:
+    """Reads this node's state, which may be stale. An error counts as "unknown": the request itself will report it.
+
+    accept: creates the call of a request.
+    """
+
+    def __init__(self, admission: Admission, committer: Committer, accept: Callable[[Request], Call]) -> None:
+        self._admission = admission
+        self._committer = committer
+        self._accept = accept
+
+    async def knows_token(self, token: str, remote_address: str) -> bool:
+        """Return whether a token is valid from an address."""
+        request = Request(operation=Operation.READ, path="auth/token", token=token, remote_address=remote_address)
+        try:
+            await self._admission.recognize(self._accept(request), self._committer.transaction())
+        except HoldfastError:
+            return False
+        return True
+
+    async def knows_access_key(self, key_id: str) -> bool:
+        """Return whether an access key with this id exists."""
+        try:
+            return await signer_of(self._committer.transaction(), key_id) is not None
+        except HoldfastError:
+            return False
+
+    async def route(self, request: Request) -> str:
+        """Return a request's path in a form that may be logged, such as `kv:data/{path...}`; empty if unknown. It
+        consists of the engine's type and the declared pattern, so it holds no name of a secret, mount or namespace."""
+        try:
+            txn = self._committer.transaction()
+            place = (await stored_namespaces(txn)).locate(request.namespace, request.path)
+            table = await mount_table(txn, place.scope)
+            found = self._admission.router.find(table, place.path, request.operation, place.scope)
+        except HoldfastError:
+            return ""
+        prefix = found.mount_path if found.mount is None else f"{found.mount.type}:"
+        return f"{prefix}{found.spec.pattern}".rstrip("/")

@@ -1,0 +1,204 @@
+"""What a handler asks the core to do with its answer, done in the request's own transaction, in this order: a token is
+made of a login, a lease is registered, what is to be done outside is noted, and what is to be kept wrapped is. What
+leaves here asks for nothing more: callers see a lease's id, or the token that the answer is kept under.
+"""
+
+from __future__ import annotations
+
+import base64
+from datetime import timedelta
+from functools import partial
+
+import msgspec
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.identity.mfa.codes import from_headers
+from holdfast.core.identity.mfa.logins import LoginAt, second_factor
+from holdfast.core.leases import revocation_jobs, store
+from holdfast.core.leases.engine_calls import private_bytes
+from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.leases.holders import earlier, looked_at_next
+from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.leases.times import lifetime_s, longest_s, next_slot
+from holdfast.core.logins.token_issue import holder_of, issue
+from holdfast.core.mounts.table import Kind
+from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.side_effects import Acting
+from holdfast.core.plugin import NewLease
+from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S
+from holdfast.core.quotas.lease_counts import LeaseReservation
+from holdfast.core.quotas.leases import LeaseQuotas
+from holdfast.core.request import Login, Response
+from holdfast.core.tokens import tokens_prefix
+from holdfast.core.tokens.batch import BatchTokens
+from holdfast.core.tokens.lineage import standing
+from holdfast.core.wrapping import wrap
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from holdfast.storage.transaction import Transaction
+
+# A new lease, in the transaction of the request whose answer asked for it: both are there, or neither.
+
+REF_BYTES = 18
+"""How many random bytes name a lease."""
+
+
+async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, acting: bool = False) -> LeaseEntry:
+    """Store the lease that an answer asks for. acting: what it is for has yet to be made, so that it ends soon unless
+    that is confirmed.
+
+    Raises FailedPrecondition for an engine that is always mounted, and Unauthenticated when the token has ended."""
+    ctx, route, mount = admitted.context, admitted.route, admitted.route.mount
+    if mount is None or mount.kind is not Kind.SECRET:
+        raise FailedPrecondition("only secret engines that can be enabled and disabled give leases")
+    longest = longest_s(lease.max_ttl_s, mount.config.max_lease_ttl_s, ctx.longest_ttl_s)
+    ttl_s = max(1, lifetime_s(lease.ttl_s, mount.config.default_lease_ttl_s or longest, longest))
+    tokens = tokens_prefix(admitted.known.scope)
+    holder = admitted.known.entry
+    # A token that is not stored ends by its own time, and with the stored one that it was made with, if any.
+    token = admitted.known.hash or ("" if holder.orphan else holder.parent)
+    own_end, own_mount = (None, "") if admitted.known.hash else (holder.expires, holder.mount)
+    ends = own_end
+    if token:
+        found = await standing(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
+        if found is None:
+            raise Unauthenticated("the token is not valid any more: log in again and send the new token")
+        ends = earlier(own_end, found.ends)
+    name = base64.urlsafe_b64encode(ctx.random_bytes(REF_BYTES)).decode()
+    entry = LeaseEntry(
+        id=f"{ctx.scope.path}{route.mount_path}{route.path}/{name}",
+        issued=ctx.now,
+        ttl_s=min(ttl_s, CONFIRMED_S) if acting else ttl_s,
+        first_ttl_s=ttl_s,
+        max_ttl_s=longest,
+        due=ctx.now,
+        mount=mount.uuid,
+        mount_type=mount.type,
+        mount_path=ctx.scope.path + route.mount_path,
+        mount_view=route.view_prefix,
+        options=dict(route.options),
+        tokens=tokens,
+        token=token,
+        token_ends=own_end,
+        auth_mount=own_mount,
+        renewable=lease.renewable,
+        private=private_bytes(lease),
+        acting_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if acting else None,
+        generation=await revocation_jobs.generation(txn.view(LEASES_PREFIX)),
+    )
+    store.add(txn.view(LEASES_PREFIX), looked_at_next(entry, ends))
+    return entry
+
+
+def as_lenient(call: Call, response: Response) -> Response:
+    """The answer to a lenient request: with a warning of members that were left out, and the mount's type. What came
+    from another node has them."""
+    if not call.request.lenient or not call.mount_type or response.mount_type:
+        return response
+    return msgspec.structs.replace(
+        response, mount_type=call.mount_type, warnings=(*response.warnings, *ignoring(call.ignored))
+    )
+
+
+def ignoring(names: tuple[str, ...]) -> tuple[str, ...]:
+    """The warning of members that were left out, in Vault's words; none where none were."""
+    return (f"Endpoint ignored these unrecognized parameters: [{' '.join(sorted(names))}]",) if names else ()
+
+
+class Postprocessor:
+    """See the module. batch: makes batch tokens."""
+
+    def __init__(self, batch: BatchTokens, quotas: LeaseQuotas, acting: Acting, runtime: Runtime) -> None:
+        self._batch = batch
+        self._quotas = quotas
+        self._acting = acting
+        self._runtime = runtime
+
+    async def finish(self, txn: Transaction, call: Call, admitted: Admitted, response: Response) -> Response:
+        """The answer as callers see it. Raises what refuses it; nothing of the request has happened then."""
+        request, act, entry = call.request, response.act, None
+        if response.login is not None:
+            response = await self._logged_in(txn, call, admitted, response, response.login)
+            if response.refusal or not (response.auth or {}).get("client_token"):
+                return response  # which holds nothing to be wrapped: there is no token yet
+        if response.lease is not None:
+            await self._let_in(call, admitted)
+            entry = await register(txn, admitted, response.lease, acting=act is not None)
+            response = msgspec.structs.replace(
+                response,
+                lease=None,
+                lease_id=entry.id.removeprefix(admitted.context.scope.path),
+                lease_duration_s=entry.first_ttl_s,
+                renewable=entry.renewable,
+            )
+        call.intent = None
+        if act is not None:
+            response = msgspec.structs.replace(response, act=None)
+            call.intent = self._acting.intended(act, admitted, entry)
+        answered = response.data is not None or response.auth is not None or response.raw is not None
+        if request.wrap_ttl_s and answered and response.wrap_info is None:
+            if call.open and response.auth is None:  # anybody could ask without end, and have as much stored
+                raise InvalidArgument(
+                    "an answer that needs no token is not kept wrapped, unless it is a login: ask for it as it is",
+                    field="wrap_ttl",
+                )
+            if call.intent is None:
+                return await self._wrapped(txn, response, call, admitted)
+            # What is to be done outside may have something to add.
+            wrap = partial(self._wrapped, call=call, admitted=admitted)
+            call.intent = msgspec.structs.replace(call.intent, wrap=wrap)
+        return response
+
+    def ended(self, call: Call) -> None:
+        """The request is over: it has committed, has not, or may yet."""
+        if call.reservation is not None:
+            self._quotas.ended(call.reservation, given=call.committed, unknown=call.deadline.sent)
+
+    async def _let_in(self, call: Call, admitted: Admitted) -> None:
+        """Raises Overloaded when a quota allows no further lease."""
+        route, scope = admitted.route, admitted.context.scope
+        if call.reservation is None:
+            call.reservation = LeaseReservation(f"{scope.path}{route.mount_path}{route.path}")
+        await self._quotas.admit(call.reservation, scope)
+
+    async def _logged_in(
+        self, txn: Transaction, call: Call, admitted: Admitted, response: Response, login: Login
+    ) -> Response:
+        route, context, random_bytes = admitted.route, admitted.context, self._runtime.random_bytes
+        at = response.login_at
+        if at is None:
+            assert route.mount is not None, "only an auth method that is mounted logs anybody in"
+            codes = from_headers(call.request.mfa)
+            at = LoginAt(route.mount, route.mount_path, call.place.path, context.scope, codes)
+        remote_address, now = call.request.remote_address, context.now
+        entity_id, identity = await holder_of(
+            login, txn, at, remote_address=remote_address, now=now, random_bytes=random_bytes
+        )
+        waits = await second_factor(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
+        if waits is not None:
+            return waits
+        call.trail.made, auth, warnings = await issue(
+            login,
+            txn,
+            at,
+            entity_id=entity_id,
+            identity_policies=identity.policies,
+            now=now,
+            random_bytes=random_bytes,
+            batch=self._batch,
+            system_s=context.longest_ttl_s,
+        )
+        return msgspec.structs.replace(
+            response, login=None, login_at=None, auth=auth, warnings=(*response.warnings, *warnings)
+        )
+
+    async def _wrapped(self, txn: Transaction, response: Response, call: Call, admitted: Admitted) -> Response:
+        ctx = admitted.context
+        return await wrap(
+            txn,
+            response,
+            scope=ctx.scope,
+            path=call.place.path,
+            ttl_s=call.request.wrap_ttl_s,
+            now=ctx.now,
+            random_bytes=self._runtime.random_bytes,
+        )

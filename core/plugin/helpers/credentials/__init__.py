@@ -1,0 +1,1 @@
+"""Usernames, static roles and password rotation for the engines that manage external accounts."""

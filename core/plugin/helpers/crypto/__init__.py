@@ -1,0 +1,1 @@
+"""Keys and cryptographic operations that several plug-ins use."""

@@ -1,0 +1,1 @@
+"""The fast paths for reads, and the caches behind them."""
