@@ -97,7 +97,7 @@ BUGS: dict[str, KnownBug] = {
         "reads of each node, and a follower or a deposed leader that is isolated",
         (
             Patch(
-                "core/wiring.py",
+                "core/core.py",
                 "if call.request.consistency is not Consistency.STALE and not self._consensus.current():",
                 "if self._consensus.leader_id() == self._node_id and not self._consensus.status().ready:",
             ),
@@ -120,7 +120,7 @@ BUGS: dict[str, KnownBug] = {
         "reads of a node that was sealed after it had served; without a quorum they are stale too",
         (
             Patch(
-                "core/wiring.py",
+                "core/core.py",
                 "            return self._barrier()\n        except Unavailable:\n",
                 """            barrier, kept = self._barrier(), self.__dict__.get("_kept")
             if kept is None or kept.keyring.active_term != barrier.keyring.active_term:
@@ -132,7 +132,7 @@ BUGS: dict[str, KnownBug] = {
 """,
             ),
             Patch(
-                "core/wiring.py",
+                "core/core.py",
                 "        if call.request.consistency is not Consistency.STALE and not self._consensus.current():\n",
                 """        if self._gate() is self.__dict__.get("_kept"):
             return

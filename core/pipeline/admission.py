@@ -4,8 +4,9 @@ own transaction, so that everything it depended on is among the preconditions of
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Awaitable, Callable, Container
+from collections.abc import Awaitable, Callable, Container, Mapping
 from functools import partial
+from typing import Any
 
 import msgspec
 
@@ -18,8 +19,7 @@ from holdfast.core.namespaces import Namespaces, Place, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Admitted, Call
-from holdfast.core.pipeline.contexts import Contexts
-from holdfast.core.pipeline.subrequests import access_request, elsewhere, view_of
+from holdfast.core.pipeline.contexts import Contexts, access_request, view_of
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.contract import Action
 from holdfast.core.policy import Policy
@@ -277,7 +277,7 @@ class Admission:
             data, call.ignored = members_of(request, route.spec.fields, free_form=route.spec.free_form)
         assert call.now is not None, "set where the decision was found"
         compute = self.contexts.compute(call, route)
-        ask = partial(elsewhere, self, self._runtime.now, call, txn, known)
+        ask = partial(self.subrequest, call, txn, known)
         context = self.contexts.again(kept, request, txn, data=data, now=call.now, elsewhere=ask, compute=compute)
         return Admitted(known, route, context)
 
@@ -340,5 +340,29 @@ class Admission:
         self, call: Call, txn: Transaction, route: Route, known: Known, auth_mounts: Container[str]
     ) -> HandlerContext:
         """What the handler of a route is given."""
-        ask = partial(elsewhere, self, self._runtime.now, call, txn, known)
+        ask = partial(self.subrequest, call, txn, known)
         return self.contexts.of(call, txn, route, known, auth_mounts=auth_mounts, elsewhere=ask)
+
+    async def subrequest(
+        self, call: Call, txn: Transaction, known: Known, operation: Operation, path: str, data: Mapping[str, Any]
+    ) -> Mapping[str, Any]:
+        """Run a read-only request on another mount for a handler, with the caller's token and in the same
+        transaction. This implements `HandlerContext.elsewhere`."""
+        request = msgspec.structs.replace(
+            call.request, operation=operation, path=path, data=dict(data), needs="", wrap_ttl_s=0, as_stored=False
+        )
+        place = msgspec.structs.replace(call.place, path=path)
+        await self.permit(txn, known, access_request(request, place, known, operation, now=self._runtime.now()))
+        found = self.router.find(await mount_table(txn, place.scope), path, operation, place.scope)
+        route = self.router.resolve(found, request)
+        special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless
+        if special or (operation.writes and not route.spec.reads):
+            raise FailedPrecondition(
+                "an engine asks other mounts for what changes nothing and needs no more than a policy"
+            )
+        context = msgspec.structs.replace(self.context_of(call, txn, route, known, ()), operation=operation)
+        written_bytes = txn.written_bytes
+        response = await route.spec.handler(context, view_of(txn, route))
+        if txn.written_bytes != written_bytes:
+            raise FailedPrecondition("what was asked of another mount is not there yet: make it first")
+        return response.data or {}

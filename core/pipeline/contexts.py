@@ -15,11 +15,11 @@ from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces import Place
 from holdfast.core.pipeline.call import Call
-from holdfast.core.pipeline.subrequests import access_request
-from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.contract import AskElsewhere, Compute
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
+from holdfast.core.policy.acl import AccessRequest
 from holdfast.core.policy.passwords import password_by
 from holdfast.core.reads.decision_cache import CachedDecision
 from holdfast.core.request import Operation, Request
@@ -133,3 +133,27 @@ class Contexts:
         place = Place(scope, route.mount_path + path)
         wanted = access_request(asked, place, known, operation, now=self._runtime.now())
         return (await self._policy.decide(txn, known, wanted)).allowed
+
+
+def access_request(
+    request: Request,
+    place: Place,
+    known: Known,
+    operation: Operation,
+    *,
+    sudo: bool = False,
+    now: datetime | None = None,
+    settled: bool = False,
+) -> AccessRequest:
+    """What the policies are asked: the path relative to the token's namespace. A list is one of a path that ends in
+    "/", as Vault's are."""
+    path = place.scope.path.removeprefix(known.scope.path) + place.path
+    if operation is Operation.LIST:
+        path = path.removesuffix("/") + "/"
+    wrap_s = request.wrap_ttl_s or None
+    return AccessRequest(path, operation, request.data, sudo, wrap_s, request.remote_address, now, settled)
+
+
+def view_of(txn: Transaction, route: Route) -> StorageView:
+    """The storage that a handler is given."""
+    return txn if route.path_spec.tree else txn.view(route.view_prefix)

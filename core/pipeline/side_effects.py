@@ -24,8 +24,8 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.pipeline.call import Admitted, Call, Intent
 from holdfast.core.pipeline.committer import Committer
+from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.pipeline.subrequests import view_of
 from holdfast.core.plugin.acting import ACT_S, ActContext, NothingDone
 from holdfast.core.request import Act, Response
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Overloaded, Unavailable

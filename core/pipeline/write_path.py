@@ -17,10 +17,10 @@ from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, Fa
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, Limits
 from holdfast.core.pipeline.committer import Committer
+from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.side_effects import Acting
-from holdfast.core.pipeline.subrequests import view_of
 from holdfast.core.plugin import LoginRefused
 from holdfast.core.request import Operation, Response
 from holdfast.core.tokens import Known

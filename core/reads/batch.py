@@ -21,7 +21,7 @@ from holdfast.core.audit.reads import ReadLines
 from holdfast.core.audit.trail import AuditTrail, Standing
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call
-from holdfast.core.pipeline.subrequests import elsewhere, view_of
+from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.decision_cache import CachedDecision, is_plain_read
@@ -139,7 +139,7 @@ class ReadsTogether:
         """See AskElsewhere."""
         call = self._accept(request)
         call.place = kept.place
-        return await elsewhere(self._admission, self._now, call, txn, kept.admitted.known, operation, path, data)
+        return await self._admission.subrequest(call, txn, kept.admitted.known, operation, path, data)
 
     def record(self, place: int, trail: AuditTrail, lines: Sequence[bytes]) -> None:
         """Have the lines of another read recorded with those of the others."""

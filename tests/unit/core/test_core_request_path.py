@@ -10,12 +10,12 @@ from support.local_consensus import Fault, LocalConsensus
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role
+from holdfast.core.core import LEADER_WAIT_S
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.request import Consistency, Request
-from holdfast.core.wiring import LEADER_WAIT_S
 from holdfast.proto.errors import (
     AuditFailed,
     Conflict,
