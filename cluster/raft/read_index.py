@@ -108,6 +108,6 @@ class ReadIndexQueries:
     def on_read_index_reply(self, _node_id: str, message: ReadIndexReply) -> None:
         """A member answers."""
         if self._contact.is_asked_by(message.question):
-            self._contact.answered(message.index, self._clock())
+            self._contact.answered(message.question, message.index, self._clock())
         else:
             self._answered(message.question, message.index)

@@ -50,6 +50,18 @@ def test_stalls_below_the_timeout_cause_no_election(seed: int, timing: Timing, s
     assert (world.leader() is leader and leader.machine.term == term) is stable
 
 
+@pytest.mark.parametrize("turn_s", [0.35, 0.6, 1.8])
+def test_the_followers_of_a_slow_leader_stay_in_contact(seed: int, turn_s: float) -> None:
+    """The seal's grace period is at least three election timeouts."""
+    world, leader = start_cluster(seed)
+    for _ in range(int(20 / turn_s)):
+        world.pause(leader.node_id, turn_s)
+        world.run(turn_s + 1e-6)
+        ages_s = [process.machine.quorum_contact_age_s() for process in world.processes.values()]
+        assert max(ages_s) < 3 * TIMEOUT_S
+    assert world.leader() is leader or turn_s > 1, "a very slow leader may be replaced instead"
+
+
 @pytest.mark.parametrize("silent_s", [0.0, 1.0])
 def test_a_killed_leader_is_replaced_without_waiting_for_the_timeout(seed: int, silent_s: float) -> None:
     world, leader = start_cluster(seed, Timing().with_election_timeout(10.0))
