@@ -53,7 +53,9 @@ class FeatureLevelManager:
 
     def mounts(self) -> Sequence[SystemMount]:
         """The path `sys/feature-level`."""
-        level = Integer("The level to raise the cluster to. Default: the highest that the leader supports.", minimum=1)
+        level = Integer(
+            "The new level. Default: the highest that the leader supports.", minimum=1, maximum=NEWEST_LEVEL.value
+        )
         operations = {
             Operation.READ: act(self._read, "Read the level, and the highest one that each member supports."),
             Operation.UPDATE: act(self._raise, "Raise the feature level. This cannot be undone.", {"level": level}),
@@ -88,6 +90,8 @@ class FeatureLevelManager:
         return Response(data=self._status(await self._members(), self._secondaries()))
 
     async def _raise(self, ctx: ActionContext) -> Response:
+        if set(ctx.request.data) - {"level"}:
+            raise InvalidArgument("the only parameter is level; nothing was changed", field="data")
         await self._raft.read_barrier(timeout_s=ctx.timeout_s)
         seal, standing_revision = self._raft.state.get(SEAL_KEY), self._replication.standings.revision
         assert seal is not None, "the caller's token was checked, so the cluster is initialized"
@@ -140,8 +144,6 @@ class FeatureLevelManager:
 
 
 def _valid_level(level: int, current: FeatureLevel) -> FeatureLevel:
-    if level > NEWEST_LEVEL:
-        raise InvalidArgument(f"level must be at most {NEWEST_LEVEL:d}, the leader's highest level", field="level")
     if level < current:
         raise InvalidArgument(
             f"level must be at least {current:d}: the feature level cannot be lowered. To go back, restore a snapshot"

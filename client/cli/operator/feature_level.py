@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.output import pairs, table
+from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 
 _PATH = "sys/feature-level"
 
@@ -33,7 +35,9 @@ def status(app: App) -> None:
     Example:
       holdfast operator feature-level status
     """
-    _show(app, app.read(_PATH))
+    with _explaining_old_leader():
+        data = app.read(_PATH)
+    _show(app, data)
 
 
 @feature_level.command("raise", cls=Command, context_settings=SETTINGS)
@@ -48,9 +52,21 @@ def raise_(app: App, level: int | None) -> None:
     Example:
       holdfast operator feature-level raise
     """
-    with app.client() as client:
+    with app.client() as client, _explaining_old_leader():
         response = client.logical.write(_PATH, {} if level is None else {"level": level})
     _show(app, response.data or {})
+
+
+@contextmanager
+def _explaining_old_leader() -> Iterator[None]:
+    """The leader serves this path, and releases before 0.3.0 do not have it."""
+    try:
+        yield
+    except (NotFound, Unimplemented):
+        raise FailedPrecondition(
+            "the leader, or the node that was contacted, runs a release without feature levels, so the cluster is at"
+            " level 1: upgrade every node first"
+        ) from None
 
 
 def _show(app: App, data: Mapping[str, Any]) -> None:
