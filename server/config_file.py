@@ -62,7 +62,7 @@ def load(path: Path) -> NodeConfig:
     """
     try:
         if path.stat().st_size > CONFIG_BYTES_MAX:
-            raise ConfigError(f"{path}: larger than {CONFIG_BYTES_MAX} bytes; this is not a node's configuration")
+            raise ConfigError(f"{path}: larger than {CONFIG_BYTES_MAX} bytes, so it is not a node configuration")
         text = path.read_text(encoding="utf-8")
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read: {error.strerror or error}") from error
@@ -81,7 +81,7 @@ def parse(text: str, path: Path) -> NodeConfig:
         else:
             document = yaml.load(text, Loader=_StrictLoader)  # noqa: S506 - _StrictLoader is a SafeLoader
     except vault_config.Unusable as error:
-        raise ConfigError(f"{path} has settings that Holdfast cannot use as they are:\n{error}") from None
+        raise ConfigError(f"{path} has settings that Holdfast does not support:\n{error}") from None
     except yaml.YAMLError as error:
         raise ConfigError(f"{path}: not valid YAML: {_yaml_problem(error)}") from error
     if not isinstance(document, dict):
@@ -127,7 +127,7 @@ def _validation_problem(message: str) -> str:
     problem = _AT.sub("", message)
     if named := _FIELD.match(problem):
         path = f"{path}.{named.group(1)}".lstrip(".")
-        problem = "missing" if "missing" in problem else "unknown field; check its spelling and its place"
+        problem = "missing" if "missing" in problem else "unknown field; check its spelling and indentation"
     elif choices := _CHOICES.get(path):
         problem = f"must be one of {', '.join(choices)}"
     return f"{path or 'the document'}: {problem}"
@@ -176,7 +176,7 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
     if not NODE_ID_PATTERN.fullmatch(config.node_id):
         found.append(("node_id", NODE_ID_RULE))
     if not 1 <= len(config.cluster_name) <= 64 or not config.cluster_name.isprintable():
-        found.append(("cluster_name", "1 to 64 printable characters"))
+        found.append(("cluster_name", "must be 1 to 64 printable characters"))
     if not given.data_dir:
         found.append(("data_dir", "must not be empty"))
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
@@ -193,11 +193,11 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         found.append(("disk_reserve", f"{error}, or auto"))
     try:
         if not LONGEST_TTL_S_MIN <= longest_ttl_s(config) <= LONGEST_TTL_S_MAX:
-            found.append(("max_lease_ttl", "from 1m to 87600h"))
+            found.append(("max_lease_ttl", "must be from 1m to 87600h"))
     except ValueError as error:
         found.append(("max_lease_ttl", str(error)))
     if not LOG_TAIL_MIN <= config.raft.log_tail <= LOG_TAIL_MAX:
-        found.append(("raft.log_tail", f"from {LOG_TAIL_MIN} to {LOG_TAIL_MAX} entries"))
+        found.append(("raft.log_tail", f"must be from {LOG_TAIL_MIN} to {LOG_TAIL_MAX} entries"))
     if all(field != "seal.quorum_loss_grace" for field, _ in found):
         found += [("raft.election_timeout", problem) for problem in _election_timeout_problems(config)]
     found += _address_problems(config)
@@ -210,7 +210,7 @@ def _election_timeout_problems(config: NodeConfig) -> list[str]:
     except ValueError as error:
         return [str(error)]
     if not ELECTION_TIMEOUT_S_MIN <= timeout_s <= ELECTION_TIMEOUT_S_MAX:
-        return [f"from {ELECTION_TIMEOUT_S_MIN:g}s to {ELECTION_TIMEOUT_S_MAX:g}s"]
+        return [f"must be from {ELECTION_TIMEOUT_S_MIN:g}s to {ELECTION_TIMEOUT_S_MAX:g}s"]
     if timeout_s > election_timeout_limit_s(config.seal):
         grace_s = GRACE_ELECTION_TIMEOUTS * timeout_s
         return [f"a failover could seal this node: lower it, or raise seal.quorum_loss_grace to {grace_s:g}s"]
@@ -221,19 +221,21 @@ def _seal_problems(seal: SealSettings) -> list[tuple[str, str]]:
     found: list[tuple[str, str]] = []
     try:
         if not GRACE_S_MIN <= seal.grace_s <= GRACE_S_MAX:
-            found.append(("seal.quorum_loss_grace", "from 1s to 24h; to switch it off, seal_on_quorum_loss: false"))
+            found.append(
+                ("seal.quorum_loss_grace", "must be from 1s to 24h; to disable sealing, set seal_on_quorum_loss: false")
+            )
     except ValueError as error:
         found.append(("seal.quorum_loss_grace", str(error)))
     try:
         if not CHECK_INTERVAL_S_MIN <= seal.check_interval_s <= CHECK_INTERVAL_S_MAX:
-            found.append(("seal.provider_check_interval", "from 1s to 1h"))
+            found.append(("seal.provider_check_interval", "must be from 1s to 1h"))
     except ValueError as error:
         found.append(("seal.provider_check_interval", str(error)))
     if seal.on_quorum_return == "auto" and not seal.providers:
-        problem = "auto needs this node's credentials for an unseal provider: name it in seal.providers"
+        problem = "auto needs this node's credentials for an unseal provider: add the provider to seal.providers"
         found.append(("seal.on_quorum_return", problem))
     found += [
-        (f"seal.provider_keys.{name}", "needs this node's credentials: name it in seal.providers too")
+        (f"seal.provider_keys.{name}", "needs this node's credentials: add the provider to seal.providers too")
         for name in seal.provider_keys
         if name not in seal.providers
     ]
@@ -262,7 +264,9 @@ def _address_problems(config: NodeConfig) -> list[tuple[str, str]]:
             found.append((field, str(error)))
             continue
         if (field, text) in dialled and address.unspecified:
-            found.append((field, f"'{text}' cannot be dialled; name the address that others reach this node at"))
+            found.append(
+                (field, f"'{text}' cannot be dialled; use the address at which other machines reach this node")
+            )
         elif (field, text) in listening:
             if text in seen:
                 found.append((field, f"'{text}' is already the address of {seen[text]}"))

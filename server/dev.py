@@ -83,7 +83,7 @@ async def run_dev(
         try:
             bind = parse_address(listen_address) if listen_address else Address(LOOPBACK, port or 0)
         except ValueError as error:
-            raise ConfigError(f"the address to listen on: {error}") from None
+            raise ConfigError(f"invalid listen address: {error}") from None
         config = _config(folder, bind, log_level)
         configure(config.log, node_id=config.node_id)
         introduction = asyncio.create_task(_introduce(config, echo, root_token_id), name="introduction")
@@ -119,7 +119,9 @@ def _config(folder: Path, bind: Address, log_level: str) -> NodeConfig:
         cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(folder / "certs" / "ca.crt")
     )
     if bind.port and not _free(bind):
-        raise ConfigError(f"port {bind.port} is taken; stop what listens there, or choose another port with --port")
+        raise ConfigError(
+            f"port {bind.port} is in use; stop the process that listens on it, or choose another port with --port"
+        )
     free = _free_ports(2)
     port = bind.port or free[0]
     api, cluster = _text(host, port), _text(LOOPBACK, free[1])
@@ -189,7 +191,7 @@ async def _replace_root(channel: grpc.aio.Channel, made: str, chosen: str) -> st
         try:
             await stub.Execute(order, metadata=(("x-holdfast-token", made),), timeout=INIT_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
-            raise ConfigError(f"the root token cannot be the one that was asked for: {error.details()}") from None
+            raise ConfigError(f"cannot set the requested root token: {error.details()}") from None
     return chosen
 
 

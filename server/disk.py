@@ -57,8 +57,8 @@ class DiskRoom:
 
 def _no_space(low: Collection[str]) -> str:
     return (
-        f"the disk is below its reserve on {', '.join(low)}, so nothing more is stored; reads and deletions go on: make"
-        " room (docs/operations/troubleshooting.md, 'A disk fills')"
+        f"free disk space is below the reserve on {', '.join(low)}, so writes are rejected; reads and"
+        " deletions still work. Free disk space: docs/operations/troubleshooting.md"
     )
 
 

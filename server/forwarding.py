@@ -68,7 +68,7 @@ def decode_request(payload: bytes, *, forwarded_by: str) -> Request:
         envelope = msgspec.msgpack.decode(payload, type=_ForwardedRequest)
         data = dict(loads(envelope.data))
     except (*MALFORMED, ValueError, TypeError):
-        raise InvalidArgument("a forwarded request has an unknown form; do the nodes run one version?") from None
+        raise InvalidArgument("cannot decode a forwarded request; check that all nodes run the same version") from None
     return Request(data=data, forwarded_by=forwarded_by, **{name: getattr(envelope, name) for name in _AS_IT_IS})
 
 
@@ -77,7 +77,7 @@ def decode_response(payload: bytes) -> Response:
     try:
         return response_codec.decode(payload)
     except response_codec.UnknownForm:
-        raise OutcomeUnknown("a forwarded response has an unknown form; do the nodes run one version?") from None
+        raise OutcomeUnknown("cannot decode a forwarded response; check that all nodes run the same version") from None
 
 
 def _json_worker() -> WorkerPool:
@@ -134,10 +134,10 @@ async def call_member(calls: PeerCalls, node_id: str, name: str, payload: bytes,
     try:
         return await calls.call(node_id, name, payload, timeout_s=timeout_s + ANSWER_MARGIN_S)
     except Fatal as error:
-        raise OutcomeUnknown(f"{node_id} stopped with a fatal error during the call; try again") from error
+        raise OutcomeUnknown(f"{node_id} stopped with a fatal error during the call; retry") from error
     except HoldfastError as error:
         if type(error) is HoldfastError:
-            raise OutcomeUnknown(f"{node_id} failed during the call; its log says where") from error
+            raise OutcomeUnknown(f"{node_id} failed during the call; see its log") from error
         raise
 
 

@@ -71,20 +71,21 @@ def claim(data_dir: Path, *, node_id: str, cluster_name: str, throwaway: bool = 
     found = read(data_dir)
     if found is not None and found.node_id != node_id:
         raise ConfigError(
-            f"data_dir: {data_dir} is the data folder of {found.node_id}, and this node is {node_id}: name this node's "
-            "own folder, or an empty one for a node that joins"
+            f"data_dir: {data_dir} is the data folder of {found.node_id}, and this node is {node_id}: use this"
+            " node's own folder, or an empty folder for a node that joins"
         )
     if found is not None and found.left_behind:
         raise ConfigError(
-            f"data_dir: the cluster was recovered from a lost quorum without {node_id}, whose data it no longer knows. "
-            f"Move {data_dir} away (keep it: what only this node acknowledged is in it), set initial_members: [], "
-            "start the node, and join it as a new one: docs/operations/quorum-recovery.md"
+            f"data_dir: the cluster was recovered from a lost quorum without {node_id}, so this node's data is"
+            f" no longer part of it. Move {data_dir} away (keep it: it may hold writes that no other node"
+            " has), set initial_members: [], start the node, and join it as a new node:"
+            " docs/operations/quorum-recovery.md"
         )
     if found is not None and found.throwaway != throwaway:
-        was = "a throw-away cluster" if found.throwaway else "a cluster that is kept"
+        was = "a throw-away cluster" if found.throwaway else "a permanent cluster"
         raise ConfigError(
-            f"data_dir: {data_dir} was made for {was}, and chaos.throwaway says otherwise: correct chaos.throwaway, or "
-            "name another folder"
+            f"data_dir: {data_dir} was created for {was}, which contradicts chaos.throwaway: correct"
+            " chaos.throwaway, or use another folder"
         )
     wanted = Identity(node_id=node_id, cluster_name=cluster_name, throwaway=throwaway)
     if found != wanted:

@@ -31,7 +31,9 @@ _CONFIG = click.Path(dir_okay=False, path_type=Path)
 
 @click.group(invoke_without_command=True, context_settings={"help_option_names": ["-h", "--help"]})
 @click.option("--config", type=_CONFIG, metavar="FILE", help="The node's configuration: node.yaml, or a vault.hcl.")
-@click.option("--check-config", is_flag=True, help="Check the configuration and what it names, then exit.")
+@click.option(
+    "--check-config", is_flag=True, help="Check the configuration and the files that it refers to, then exit."
+)
 @click.version_option(holdfast.__version__, prog_name="holdfastd", message="%(prog)s %(version)s")
 @click.pass_context
 def cli(context: click.Context, config: Path | None, *, check_config: bool) -> None:
@@ -46,10 +48,10 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
     """
     if context.invoked_subcommand is not None:
         if config is not None or check_config:
-            raise click.UsageError(f"--config and --check-config do not go with '{context.invoked_subcommand}'.")
+            raise click.UsageError(f"--config and --check-config cannot be used with '{context.invoked_subcommand}'.")
         return
     if config is None:
-        raise click.UsageError("Name the configuration: holdfastd --config node.yaml. See holdfastd --help.")
+        raise click.UsageError("A configuration file is required: holdfastd --config node.yaml. See holdfastd --help.")
     loaded = _load(config)
     if check_config:
         click.echo(f"{config}: good")
@@ -89,9 +91,11 @@ def create_ca_command(directory: Path, name: str) -> None:
 @certs.command("issue")
 @click.argument("directory", type=_FOLDER)
 @click.argument("node_id")
-@click.option("--dns", multiple=True, metavar="NAME", help="A host name that clients dial. May be repeated.")
-@click.option("--ip", multiple=True, metavar="ADDRESS", help="An IP address that clients dial. May be repeated.")
-@click.option("--days", type=click.IntRange(1, 3650), default=None, help="Validity; 397 days unless given.")
+@click.option("--dns", multiple=True, metavar="NAME", help="A host name that clients connect to. May be repeated.")
+@click.option("--ip", multiple=True, metavar="ADDRESS", help="An IP address that clients connect to. May be repeated.")
+@click.option(
+    "--days", type=click.IntRange(1, 3650), default=None, help="The certificate's validity in days.  [default: 397]"
+)
 def issue_command(directory: Path, node_id: str, dns: tuple[str, ...], ip: tuple[str, ...], days: int | None) -> None:
     """Issue a node's certificate with the CA in DIRECTORY.
 
@@ -109,7 +113,9 @@ def issue_command(directory: Path, node_id: str, dns: tuple[str, ...], ip: tuple
 @certs.command("renew")
 @click.argument("directory", type=_FOLDER)
 @click.argument("node_id")
-@click.option("--days", type=click.IntRange(1, 3650), default=None, help="Validity; 397 days unless given.")
+@click.option(
+    "--days", type=click.IntRange(1, 3650), default=None, help="The certificate's validity in days.  [default: 397]"
+)
 def renew_command(directory: Path, node_id: str, days: int | None) -> None:
     """Issue NODE_ID.crt in DIRECTORY anew, for the same key and names.
 
@@ -128,13 +134,15 @@ def renew_command(directory: Path, node_id: str, days: int | None) -> None:
 
 
 @cli.command()
-@click.option("--port", type=click.IntRange(1, 65535), default=None, help="The client port; a free one unless given.")
+@click.option("--port", type=click.IntRange(1, 65535), default=None, help="The API port.  [default: a free port]")
 @click.option(
     "--log-level", type=click.Choice(["debug", "info", "warning", "error"]), default="warning", show_default=True,
-    help="What is logged to stderr.",
+    help="The level of the log on standard error.",
 )  # fmt: skip
-@click.option("--root-token-id", default="", metavar="TOKEN", help="The root token, in place of a random one.")
-@click.option("--listen-address", default="", metavar="HOST:PORT", help="Where clients connect, in place of --port.")
+@click.option("--root-token-id", default="", metavar="TOKEN", help="The root token to use instead of a random one.")
+@click.option(
+    "--listen-address", default="", metavar="HOST:PORT", help="The API address to listen on, instead of --port."
+)
 def dev(port: int | None, log_level: str, root_token_id: str, listen_address: str) -> None:
     """Run a one-node cluster to try things out: initialised, unsealed, and gone at Ctrl-C.
 
@@ -155,13 +163,13 @@ def dev(port: int | None, log_level: str, root_token_id: str, listen_address: st
 
 
 @cli.command()
-@click.option("-dev", "--dev", "trial", is_flag=True, help="A one-node cluster to try things out, as `holdfastd dev`.")
+@click.option("-dev", "--dev", "trial", is_flag=True, help="Run a one-node development cluster, like `holdfastd dev`.")
 @click.option(
     "-dev-root-token-id", "--dev-root-token-id", "token", default="", metavar="TOKEN", help="With -dev: the root token."
 )
 @click.option(
     "-dev-listen-address", "--dev-listen-address", "address", default=DEV_ADDRESS, metavar="HOST:PORT",
-    show_default=True, help="With -dev: where clients connect.",
+    show_default=True, help="With -dev: the API address to listen on.",
 )  # fmt: skip
 @click.option(
     "-config", "--config", type=_CONFIG, metavar="FILE", help="The node's configuration: node.yaml, or a vault.hcl."
@@ -177,7 +185,7 @@ def server(context: click.Context, config: Path | None, token: str, address: str
       holdfastd server -config=/etc/holdfast/node.yaml
     """
     if trial == (config is not None):
-        raise click.UsageError("Say -dev for a node to try things out with, or -config=FILE for a real one.")
+        raise click.UsageError("Use -dev for a development node, or -config=FILE for a production node.")
     if config is not None:
         context.exit(_run(_load(config), config))
     context.invoke(dev, port=None, log_level="warning", root_token_id=token, listen_address=address)

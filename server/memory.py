@@ -76,10 +76,10 @@ def lock_memory(mode: MemoryLock) -> bool:
 def lock_problem() -> str:
     """Why this process may not lock its memory; empty when it may."""
     if sys.platform != "linux":
-        return "this system cannot lock the memory of a process; write off, and use encrypted swap"
+        return "this system cannot lock a process's memory; set memory_lock: off, and use encrypted swap"
     _, hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     if hard != resource.RLIM_INFINITY and not has_lock_capability():
-        return "the limit of locked memory is not unlimited; set LimitMEMLOCK=infinity (ulimit -l), or write off"
+        return "locked memory is limited; set LimitMEMLOCK=infinity (ulimit -l), or memory_lock: off"
     return ""
 
 
@@ -88,7 +88,7 @@ def _lock() -> str:
     resource.setrlimit(resource.RLIMIT_MEMLOCK, (hard, hard))
     if ctypes.CDLL(None, use_errno=True).mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) == 0:
         return ""
-    return f"the system refuses to lock memory: {os.strerror(ctypes.get_errno())}; write off, and switch swap off"
+    return f"cannot lock memory: {os.strerror(ctypes.get_errno())}; set memory_lock: off, and disable swap"
 
 
 def has_lock_capability() -> bool:

@@ -120,11 +120,13 @@ def renew_node(directory: Path, node_id: str, days: int = NODE_DAYS, *, now: dat
         old = x509.load_pem_x509_certificate(cert_file.read_bytes())
         names = old.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (OSError, ValueError, x509.ExtensionNotFound):
-        raise FailedPrecondition(f"{cert_file} is no node's certificate; put the node's here to renew it.") from None
+        raise FailedPrecondition(
+            f"{cert_file} is not a node certificate; put the node's certificate there to renew it."
+        ) from None
     common_names = [attribute.value for attribute in old.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     public_key = old.public_key()
     if common_names != [node_id] or not isinstance(public_key, ec.EllipticCurvePublicKey):
-        raise FailedPrecondition(f"{cert_file} is not the certificate of {node_id} as `certs issue` makes them.")
+        raise FailedPrecondition(f"{cert_file} is not a certificate that `certs issue` created for {node_id}.")
     renewed = _load_ca(directory).sign_node(
         public_key,
         node_id,
@@ -201,7 +203,7 @@ class Authority:
         end = min(start + timedelta(days=days), ca_certificate.not_valid_after_utc)
         if end <= start:
             raise FailedPrecondition(
-                f"The cluster's CA ended on {ca_certificate.not_valid_after_utc:%Y-%m-%d}. Make a new one."
+                f"The cluster's CA expired on {ca_certificate.not_valid_after_utc:%Y-%m-%d}. Create a new CA."
             )
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, node_id)])
         usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]

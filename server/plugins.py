@@ -84,14 +84,14 @@ def load(names: Sequence[str], hsm: Hsm | None = None) -> Sequence[Plugin]:
     Raises ConfigError with the field "plugins[n]" and what to do."""
     found = [Plugin(engine=make(hsm) if make in (TransitEngine, PkiEngine) else make()) for make in ENGINES]
     if len(names) > PLUGINS_MAX:
-        raise ConfigError(f"plugins: at most {PLUGINS_MAX} may be named")
+        raise ConfigError(f"plugins: at most {PLUGINS_MAX} may be configured")
     for index, name in enumerate(names):
         where = f"plugins[{index}]: {name!r}"
         plugin = _load(name, where)
         taken = next((p for p in found if (p.kind, p.type) == (plugin.kind, plugin.type)), None)
         if taken is not None:
-            whose = "an engine that this build brings" if taken.builtin else f"that of {taken.origin!r}"
-            raise ConfigError(f"{where}: its type {plugin.type!r} is the type of {whose}: give it another")
+            whose = "a built-in engine" if taken.builtin else f"the plug-in {taken.origin!r}"
+            raise ConfigError(f"{where}: the type {plugin.type!r} is already used by {whose}: choose another type")
         found.append(plugin)
     return found
 
@@ -120,7 +120,7 @@ def _load(name: str, where: str) -> Plugin:
         engine = found if not isinstance(found, type) and _is_engine(found) else found()
         _check(engine)
     except Exception as error:
-        raise ConfigError(f"{where}: gives no engine ({type(error).__name__}: {error})") from error
+        raise ConfigError(f"{where}: cannot create the engine ({type(error).__name__}: {error})") from error
     return Plugin(engine=engine, origin=name, version=str(getattr(module, "__version__", "")))
 
 
@@ -133,14 +133,14 @@ def _check(engine: Any) -> None:
     if not _is_engine(engine):
         raise ValueError('an engine has a "type" and "paths()": see docs/development/writing-an-engine.md')
     if not _TYPE.fullmatch(engine.type):
-        raise ValueError("a type is 1 to 64 lower-case letters, digits, _ and -, and begins with no sign")
+        raise ValueError("a type is 1 to 64 lower-case letters, digits, _ and -, and begins with a letter or digit")
     if Plugin(engine=engine).kind not in ("secret", "auth"):
         raise ValueError('kind must be "secret" or "auth"')
     specs = engine.paths()
     if not specs or not all(isinstance(spec, PathSpec) for spec in specs):
-        raise ValueError("paths() must give one PathSpec or more")
+        raise ValueError("paths() must return at least one PathSpec")
     for spec in specs:
         Pattern.compile(spec.pattern)
         for declared in spec.operations.values():
             if not all(isinstance(member, Field) for member in declared.fields.values()):
-                raise ValueError("each member of an operation is declared with a Field, such as Text(help)")
+                raise ValueError("each parameter of an operation must be declared with a Field, such as Text(help)")

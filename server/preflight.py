@@ -54,15 +54,15 @@ def _check_tls(tls: TlsFiles, prefix: str, now: datetime) -> x509.Certificate:
     _certificate(tls.ca_file, f"{prefix}.ca_file")
     if now >= certificate.not_valid_after_utc:
         raise ConfigError(
-            f"{prefix}.cert_file: expired on {certificate.not_valid_after_utc:%Y-%m-%d}; renew it where the "
-            "CA's key is, with 'holdfastd certs renew DIR NODE_ID'"
+            f"{prefix}.cert_file: expired on {certificate.not_valid_after_utc:%Y-%m-%d}; renew it on the host"
+            " with the CA key: 'holdfastd certs renew DIR NODE_ID'"
         )
     key_field = f"{prefix}.key_file"
     key_pem = _read(tls.key_file, key_field)
     mode = stat.S_IMODE(Path(tls.key_file).stat().st_mode)
     if mode & 0o007:
         raise ConfigError(
-            f"{key_field}: anyone on this machine can use it (mode {mode:04o}); chmod 0600 {tls.key_file}"
+            f"{key_field}: every user on this machine can access the key (mode {mode:04o}); chmod 0600 {tls.key_file}"
         )
     try:
         key = load_pem_private_key(key_pem, password=None)
@@ -108,4 +108,4 @@ def _check_data_dir(folder: Path, field: str) -> None:
         return
     parent = next(p for p in folder.parents if p.exists())
     if not os.access(parent, os.W_OK | os.X_OK):
-        raise ConfigError(f"{field}: {folder} does not exist and cannot be made in {parent}")
+        raise ConfigError(f"{field}: {folder} does not exist and cannot be created in {parent}")

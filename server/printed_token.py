@@ -28,7 +28,7 @@ def decode(line: str, prefix: str, kind: type[T], *, chars_max: int, what: str, 
     """The token in a line. what: its name, and field: where it was given, for errors. Raises InvalidArgument when it is
     not as it was printed; never quotes it."""
     if not line.startswith(prefix) or len(line) > chars_max:
-        raise InvalidArgument(f"this is no {what}: it begins with {prefix}", field=field)
+        raise InvalidArgument(f"not a valid {what}: it must begin with {prefix}", field=field)
     encoded = line.removeprefix(prefix)
     try:
         raw = base64.b64decode(encoded + "=" * (-len(encoded) % 4), altchars=b"-_", validate=True)
@@ -37,7 +37,7 @@ def decode(line: str, prefix: str, kind: type[T], *, chars_max: int, what: str, 
             return msgspec.msgpack.decode(body, type=kind)
     except (binascii.Error, ValueError, *MALFORMED):
         pass
-    raise InvalidArgument(f"the {what} is mangled: copy the whole line again", field=field)
+    raise InvalidArgument(f"the {what} is damaged: copy the whole line again", field=field)
 
 
 def _check(body: bytes) -> bytes:

@@ -43,7 +43,9 @@ def ordered(path: str, payload: bytes, *, forwarded_by: str) -> Request:
             forwarded_by=forwarded_by,
         )
     except (*MALFORMED, KeyError):
-        raise InvalidArgument("a forwarded order has an unknown form; do the nodes run one version?") from None
+        raise InvalidArgument(
+            "cannot decode a forwarded operation; check that all nodes run the same version"
+        ) from None
 
 
 def answer(path: str, response: Response) -> bytes:
@@ -63,7 +65,7 @@ def answered(path: str, reply: bytes) -> Response:
             servers = [_flat(peer) for peer in data.pop("peers")]
             data = {"config": {"index": data.pop("index"), "servers": servers}, **data}
     except (*MALFORMED, KeyError):
-        raise OutcomeUnknown("the leader's answer has an unknown form; do the nodes run one version?") from None
+        raise OutcomeUnknown("cannot decode the leader's response; check that all nodes run the same version") from None
     return Response(data=data)
 
 

@@ -28,16 +28,28 @@ class KeyCollector(Collector):
         if seen is None:
             return
         gauges: list[tuple[str, str, float]] = [
-            ("key_term", "The key term that encrypts.", seen.term),
-            ("key_terms", "Key terms that the keyring holds.", seen.terms),
-            ("key_encryptions_reserved", "Encryptions reserved under the term, by all nodes.", seen.encryptions),
+            ("key_term", "The active key term, which encrypts new data.", seen.term),
+            ("key_terms", "The number of key terms in the keyring.", seen.terms),
+            (
+                "key_encryptions_reserved",
+                "Encryptions reserved under the active key term, by all nodes.",
+                seen.encryptions,
+            ),
         ]
         if seen.reencryption is not None:
             at = seen.reencryption
             gauges += [
-                ("reencryption_under_way", "1 while data is brought under the key term.", not at.finished_ms),
-                ("reencryption_scanned_records", "Records that the latest pass has seen.", at.scanned),
-                ("reencryption_rewritten_records", "Records that the latest pass has rewritten.", at.rewritten),
+                (
+                    "reencryption_under_way",
+                    "1 while data is being re-encrypted under the active key term.",
+                    not at.finished_ms,
+                ),
+                ("reencryption_scanned_records", "Records that the latest re-encryption pass has scanned.", at.scanned),
+                (
+                    "reencryption_rewritten_records",
+                    "Records that the latest re-encryption pass has rewritten.",
+                    at.rewritten,
+                ),
             ]
         for name, text, number in gauges:
             yield GaugeMetricFamily(f"holdfast_{name}", text, value=float(number))
@@ -54,15 +66,19 @@ class SealProviderCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         healthy = GaugeMetricFamily(
-            "holdfast_seal_provider_healthy", "1 when the provider opened its wrap at the last attempt.", labels=_LABELS
+            "holdfast_seal_provider_healthy",
+            "1 if the auto-unseal provider decrypted the root key at the last attempt.",
+            labels=_LABELS,
         )
         success = GaugeMetricFamily(
             "holdfast_seal_provider_last_success_timestamp_seconds",
-            "Unix time of the last attempt that succeeded, since the node was started.",
+            "Unix time of the auto-unseal provider's last successful attempt since the node started.",
             labels=_LABELS,
         )
         duration = GaugeMetricFamily(
-            "holdfast_seal_provider_check_seconds", "How long the last attempt took.", labels=_LABELS
+            "holdfast_seal_provider_check_seconds",
+            "The duration of the auto-unseal provider's last attempt.",
+            labels=_LABELS,
         )
         for status in self._statuses():
             labels = [status.name, status.type]

@@ -158,7 +158,7 @@ class Sealing:
         try:
             return await self.wraps.recover(record)
         except ProviderError as error:
-            raise FailedPrecondition(f"the seal provider does not open the root key: {error.message}") from None
+            raise FailedPrecondition(f"the seal provider cannot decrypt the root key: {error.message}") from None
 
     async def unseal_members(self) -> Sequence[Result]:
         """See KeySender."""

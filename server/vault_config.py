@@ -20,24 +20,24 @@ _LOG_FORMATS = {"standard": "console", "json": "json"}
 _DEFAULT_TTL = "768h"
 
 _INSTEAD: Mapping[str, str] = {
-    "default_lease_ttl": "leases live as long as max_lease_ttl says, unless their mount does: tune the mounts",
-    "ha_storage": 'Holdfast keeps its own data: storage "raft" is all there is',
-    "listener.telemetry": "metrics take a token at sys/metrics: give Prometheus one",
-    "listener.tls_disable": "Holdfast speaks TLS only: `holdfastd certs` makes certificates",
+    "default_lease_ttl": "leases last for max_lease_ttl unless their mount sets a default: tune the mounts",
+    "ha_storage": 'Holdfast stores its own data: only storage "raft" is supported',
+    "listener.telemetry": "sys/metrics requires a token: give Prometheus one",
+    "listener.tls_disable": "Holdfast requires TLS: `holdfastd certs` creates certificates",
     "listener.tls_disable_client_certs": "node.yaml can give client certificates another port: api.certificate_bind",
-    "pid_file": "leave it out: the service manager knows the process",
+    "pid_file": "leave it out: the service manager tracks the process",
     "plugin_directory": "plug-ins are Python: install them on the node, and name them in node.yaml",
-    "retry_join.auto_join": "name every node by leader_api_addr",
-    "retry_join.leader_ca_cert": "write it to a file, and name that as leader_ca_cert_file",
-    "seal.access_key": "leave it out: AWS's own chain is asked (environment, shared files, the machine's role)",
-    "seal.client_secret": "write it to a file, and name that as secret_file",
+    "retry_join.auto_join": "identify every node by leader_api_addr",
+    "retry_join.leader_ca_cert": "write it to a file, and set leader_ca_cert_file",
+    "seal.access_key": "leave it out: the default AWS credential chain is used",
+    "seal.client_secret": "write it to a file, and set secret_file",
     "seal.hmac_key_label": "leave it out: the key encrypts and authenticates",
     "seal.priority": "leave it out: seals are tried in the order of the file",
-    "seal.pin": "write it to a file, and name that as pin_file",
-    "seal.secret_key": "leave it out: AWS's own chain is asked (environment, shared files, the machine's role)",
-    "seal.slot": "name the token by token_label",
-    "seal.token": "write it to a file, and name that as token_file",
-    "service_registration": "ask the nodes' sys/health instead",
+    "seal.pin": "write it to a file, and set pin_file",
+    "seal.secret_key": "leave it out: the default AWS credential chain is used",
+    "seal.slot": "identify the token by token_label",
+    "seal.token": "write it to a file, and set token_file",
+    "service_registration": "query each node's sys/health instead",
     "storage.snapshot_threshold": "leave it out",
     "telemetry": "metrics are scraped at sys/metrics: leave out all but prometheus_retention_time and disable_hostname",
     "ui": "Holdfast has no web interface: leave it out",
@@ -155,7 +155,7 @@ def _node(reader: _Reader, found: dict[str, Any], listener: _Block, storage: _Bl
             if not settings.get(name):
                 reader.refuse(block.at, f"{block.name}.{name}: missing")
     if tcp.get("tls_min_version", "tls12") != "tls12":
-        reader.refuse(listener.at, "listener.tls_min_version: clients may speak TLS 1.2 and 1.3: leave it out")
+        reader.refuse(listener.at, "listener.tls_min_version: clients may use TLS 1.2 and 1.3: leave it out")
     ttl = found.get("max_lease_ttl", _DEFAULT_TTL)
     if found.get("default_lease_ttl", ttl) != ttl:
         reader.refuse(0, f"default_lease_ttl: {_INSTEAD['default_lease_ttl']}")
@@ -163,12 +163,16 @@ def _node(reader: _Reader, found: dict[str, Any], listener: _Block, storage: _Bl
     api = _dialled(reader, found, "api_addr", bind)
     cluster = _dialled(reader, found, "cluster_addr", _next_port(api))
     if joins and cluster != _next_port(api):
-        reader.refuse(storage.at, "cluster_addr: with retry_join it is api_addr with the next port: others go by that")
+        reader.refuse(
+            storage.at,
+            "cluster_addr: with retry_join it must be api_addr with the next port, because other nodes derive it"
+            " that way",
+        )
     others = [(join, reader.settings(join, *_JOIN)) for join in joins]
     tls = {ours: tcp.get(theirs, "") for theirs, ours in _TLS.items()}
     tls["ca_file"] = tls["ca_file"] or next((other[_CA] for _, other in others if other.get(_CA)), "")
     if not tls["ca_file"]:
-        reader.refuse(listener.at, "listener.tls_client_ca_file: missing; nodes know each other by its certificates")
+        reader.refuse(listener.at, "listener.tls_client_ca_file: missing; nodes authenticate each other with this CA")
     lock = found.get("disable_mlock")
     level, form = str(found.get("log_level", "info")).lower(), str(found.get("log_format", "json"))
     return {
@@ -228,10 +232,10 @@ def _members(
         name = str(other.get("leader_tls_servername") or address.partition(".")[0].partition(":")[0])
         if not address or name.isdigit():
             reader.refuse(
-                join.at, "retry_join: write leader_api_addr, and as leader_tls_servername the other's node_id"
+                join.at, "retry_join: set leader_api_addr, and set leader_tls_servername to that node's node_id"
             )
         if other.get("leader_client_cert_file", cert_file) != cert_file:
-            reader.refuse(join.at, "retry_join.leader_client_cert_file: it is tls_cert_file: leave it out")
+            reader.refuse(join.at, "retry_join.leader_client_cert_file: tls_cert_file is used instead: leave it out")
         members[name] = (_next_port(address), address)
     return [
         {"node_id": node_id, "cluster_address": members[node_id][0], "api_address": members[node_id][1]}
@@ -248,7 +252,7 @@ def _seal(reader: _Reader, seals: list[_Block]) -> dict[str, Any] | None:
         if kind == "shamir":
             continue
         if kind not in _SEALS:
-            reader.refuse(seal.at, f"seal.{kind}: the seals are {', '.join(_SEALS)} and shares")
+            reader.refuse(seal.at, f"seal.{kind}: the supported seals are {', '.join(_SEALS)} and key shares")
             continue
         given = reader.settings(seal, *_SEALS[kind], *_CREDENTIALS[kind], "name")
         name = str(given.get("name", kind))
@@ -264,7 +268,7 @@ def _only(reader: _Reader, blocks: list[_Block], name: str, label: str) -> _Bloc
         if block.label != label:
             reader.refuse(block.at, f'{name}.{block.label}: write {name} "{label}"')
     if len(blocks) != 1:
-        reader.refuse(blocks[1].at if blocks else 0, f'{name}: there is one, {name} "{label}"')
+        reader.refuse(blocks[1].at if blocks else 0, f'{name}: exactly one is required, {name} "{label}"')
     return blocks[0] if blocks else _Block(name, label, Body(()), 0)
 
 

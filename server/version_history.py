@@ -32,8 +32,10 @@ class VersionHistory:
 
     def mounts(self) -> Sequence[SystemMount]:
         """What the core mounts beside `sys/`."""
-        listing = OperationSpec(_list, "List them, the oldest first.")
-        path = PathSpec("", {Operation.LIST: listing, Operation.READ: listing}, "The versions that have led.")
+        listing = OperationSpec(_list, "List the versions, oldest first.")
+        path = PathSpec(
+            "", {Operation.LIST: listing, Operation.READ: listing}, "The Holdfast versions that have run as leader."
+        )
         return [SystemMount("sys/version-history/", Paths("version-history", path.help, (path,)), PREFIX)]
 
     async def step(self) -> float:

@@ -18,7 +18,9 @@ from holdfast.server.config import TlsFiles, parse_address
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.pki import issued_by
 
-_RENEW = "renew it where the CA's key is (holdfastd certs renew), put the file in place, and send the node SIGHUP"
+_RENEW = (
+    "renew the certificate on the host with the CA key (holdfastd certs renew), install it, and send the node SIGHUP"
+)
 
 
 def check_certificates(context: Context) -> Iterator[Finding]:
@@ -28,7 +30,9 @@ def check_certificates(context: Context) -> Iterator[Finding]:
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
         certificate = _load(tls.cert_file)
         if isinstance(certificate, str):
-            yield failed(f"certificate.{section}", certificate, f"correct {section}.tls.cert_file, or issue one")
+            yield failed(
+                f"certificate.{section}", certificate, f"correct {section}.tls.cert_file, or issue a certificate"
+            )
             continue
         yield check_key(section, tls, certificate)
         yield check_chain(section, tls)
@@ -51,12 +55,12 @@ def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Fin
         return failed(check, f"{path} is not an unencrypted PEM private key", "issue the certificate again")
     form = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     if key.public_key().public_bytes(*form) != certificate.public_key().public_bytes(*form):
-        return failed(check, f"{path} is not the key of {tls.cert_file}", "name the files of one pair")
+        return failed(check, f"{path} is not the key of {tls.cert_file}", "configure a matching certificate and key")
     if mode & 0o007:
-        return failed(check, f"anyone on this machine can use {path} (mode {mode:04o})", f"chmod 0600 {path}")
+        return failed(check, f"every user on this machine can access {path} (mode {mode:04o})", f"chmod 0600 {path}")
     if mode & 0o070:
-        return warned(check, f"the group can use {path} (mode {mode:04o})", f"chmod 0600 {path}")
-    return passed(check, f"{path} is the certificate's key and private")
+        return warned(check, f"the group can access {path} (mode {mode:04o})", f"chmod 0600 {path}")
+    return passed(check, f"{path} matches the certificate, and only its owner can access it")
 
 
 def check_chain(section: str, tls: TlsFiles) -> Finding:
@@ -71,9 +75,15 @@ def check_chain(section: str, tls: TlsFiles) -> Finding:
         return failed(check, f"{tls.ca_file} holds no PEM certificate", f"correct {section}.tls.ca_file")
     for issued, issuer in itertools.pairwise(chain):
         if not issued_by(issued, issuer):
-            return failed(check, f"the chain in {tls.cert_file} is broken", "put each issuer after what it issued")
+            return failed(
+                check,
+                f"the chain in {tls.cert_file} is broken",
+                "order the chain so that each certificate is followed by its issuer",
+            )
     if not any(issued_by(chain[-1], authority) for authority in authorities):
-        return failed(check, f"{tls.cert_file} was not issued by the CA in {tls.ca_file}", "issue it with this CA")
+        return failed(
+            check, f"{tls.cert_file} was not issued by the CA in {tls.ca_file}", "issue the certificate with this CA"
+        )
     return passed(check, f"issued by the CA in {tls.ca_file}")
 
 
@@ -83,7 +93,9 @@ def check_validity(section: str, certificate: x509.Certificate, now_s: float) ->
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now < begin:
         return failed(
-            check, f"valid from {begin:%Y-%m-%d %H:%M} UTC on", "correct this host's clock, or issue it again"
+            check,
+            f"not valid before {begin:%Y-%m-%d %H:%M} UTC",
+            "correct this host's clock, or reissue the certificate",
         )
     if now >= end:
         return failed(check, f"expired on {end:%Y-%m-%d}", _RENEW)
@@ -107,7 +119,9 @@ def check_coverage(certificate: x509.Certificate, advertise: str) -> Finding:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
-        return failed(check, "it has no alternative names, and clients accept none without", "issue it again")
+        return failed(
+            check, "the certificate has no subject alternative names, which clients require", "reissue the certificate"
+        )
     dns = names.get_values_for_type(x509.DNSName)
     try:
         covered = ipaddress.ip_address(host) in names.get_values_for_type(x509.IPAddress)
@@ -116,8 +130,12 @@ def check_coverage(certificate: x509.Certificate, advertise: str) -> Finding:
         covered = any(_matches(host.lower(), name.lower()) for name in dns)
         option = f"--dns {host}"
     if not covered:
-        return failed(check, f"it does not name {host}, which clients are asked to dial", f"issue it with {option}")
-    return passed(check, f"it names {host}")
+        return failed(
+            check,
+            f"the certificate does not include {host}, which clients connect to",
+            f"reissue the certificate with {option}",
+        )
+    return passed(check, f"the certificate includes {host}")
 
 
 def _matches(host: str, name: str) -> bool:

@@ -22,7 +22,7 @@ def check_seals(context: Context) -> Iterator[Finding]:
     else:
         yield judge_seal("self", context.own_answer)
         if (own := context.own_answer.node_id) and own != context.config.node_id:
-            detail = f"at {context.config.api.advertise} answers {own}, not {context.config.node_id}"
+            detail = f"the node at {context.config.api.advertise} is {own}, not {context.config.node_id}"
             yield failed("seal.identity", detail, "correct api.advertise")
     for node_id, answer in context.answers.items():
         yield judge_seal(node_id, answer)
@@ -32,16 +32,18 @@ def judge_seal(node_id: str, answer: Answer) -> Finding:
     """A sealed node votes and serves nothing."""
     check = f"seal.{node_id}"
     if answer.problem:
-        return warned(check, f"not known: {answer.problem}", "see the findings on peers and ports")
+        return warned(check, f"unknown: {answer.problem}", "see the findings on peers and ports")
     if not answer.initialized:
-        return warned(check, "the cluster has no keys yet", "holdfast operator init, once, at one node")
+        return warned(check, "the cluster is not initialized", "holdfast operator init, once, at one node")
     if answer.sealed:
         return warned(check, "sealed", "holdfast operator unseal, at that node")
     if not answer.leader_id:
-        return warned(check, "unsealed, and knows no leader", "see that a majority of the nodes runs and is connected")
+        return warned(
+            check, "unsealed, with no known leader", "check that a majority of the nodes is running and connected"
+        )
     if answer.providers:
-        detail = "unsealed; providers out of order: " + "; ".join(answer.providers)
-        return warned(check, detail, "repair them before the node must be unsealed")
+        detail = "unsealed; unhealthy auto-unseal providers: " + "; ".join(answer.providers)
+        return warned(check, detail, "repair the providers before the node next needs to be unsealed")
     return passed(check, f"unsealed; {answer.leader_id} leads")
 
 
@@ -78,25 +80,35 @@ def judge_replication(kind: str, found: Mapping[str, Any]) -> Iterator[Finding]:
         check = f"replication.{one['node_id']}"
         if one["connection_status"] != "connected":
             since = one["last_heartbeat"] or "never"
-            yield warned(check, f"it does not report; the last time was {since}: its copy grows old", _SHOW)
+            yield warned(
+                check, f"the secondary is not reporting (last report: {since}), so its copy is getting stale", _SHOW
+            )
         elif one["lag_ms"] is None:
-            yield warned(check, f"it has no whole copy yet ({one['state']})", "wait for it, and look again")
+            yield warned(
+                check,
+                f"the secondary has no complete copy yet ({one['state']})",
+                "wait for the copy to finish, and check again",
+            )
         elif (one.get("canary_ms") or 0) > LAG_MS_WARN:
-            yield warned(check, f"no write has arrived there for {one['canary_ms'] / 1000:.0f} s", _SHOW)
+            yield warned(check, f"no write has reached the secondary for {one['canary_ms'] / 1000:.0f} s", _SHOW)
         else:
             yield _lag(check, one)
 
 
 def _of_secondary(check: str, found: Mapping[str, Any]) -> Finding:
     if found["trouble"]:
-        return warned(check, f"it gets nothing from its primary: {found['trouble']}", _SHOW)
+        return warned(check, f"this secondary receives nothing from its primary: {found['trouble']}", _SHOW)
     if not found["whole"]:
-        return warned(check, f"it cannot be promoted yet ({found['activity']})", "wait for it, and look again")
+        return warned(
+            check,
+            f"this secondary cannot be promoted yet ({found['activity']})",
+            "wait for the copy to finish, and check again",
+        )
     return _lag(check, found)
 
 
 def _lag(check: str, found: Mapping[str, Any]) -> Finding:
     detail = f"{found['lag_entries']} entries behind, {(found['lag_ms'] or 0) / 1000:.1f} s"
     if (found["lag_ms"] or 0) > LAG_MS_WARN:
-        return warned(check, detail, "see the network between the clusters, and the load of the secondary")
+        return warned(check, detail, "check the network between the clusters, and the load on the secondary")
     return passed(check, detail)

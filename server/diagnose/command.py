@@ -13,7 +13,7 @@ import click
     help="The node's configuration, node.yaml.",
 )  # fmt: skip
 @click.option("--format", "-format", "form", type=click.Choice(["table", "json", "yaml"]), default="table",
-              show_default=True, help="How to answer.")  # fmt: skip
+              show_default=True, help="The output format.")  # fmt: skip
 @click.pass_context
 def diagnose(context: click.Context, config: Path, form: str) -> None:
     """Look for what stands in the way of a node: before its first start, or while it runs.

@@ -42,19 +42,27 @@ def check_folder(folder: Path) -> Finding:
     if not folder.exists():
         parent = next(path for path in folder.parents if path.exists())
         if not os.access(parent, os.W_OK | os.X_OK):
-            return failed(check, f"{folder} does not exist and cannot be made in {parent}", f"make it: mkdir {folder}")
-        return passed(check, f"{folder} will be made at the first start")
+            return failed(
+                check,
+                f"{folder} does not exist and cannot be created in {parent}",
+                f"create the folder: mkdir {folder}",
+            )
+        return passed(check, f"{folder} will be created at the first start")
     if not folder.is_dir():
         return failed(check, f"{folder} is not a folder", "correct data_dir")
     status = folder.stat()
     if not os.access(folder, os.R_OK | os.W_OK | os.X_OK):
-        return failed(check, f"{folder} is not writable by this user", f"chown it to the node's user: {folder}")
+        return failed(check, f"{folder} is not writable by this user", f"make the node's user the owner of {folder}")
     if status.st_uid != os.geteuid():
-        return warned(check, f"{folder} belongs to user {status.st_uid}", "diagnose as the node's user, or chown it")
+        return warned(
+            check,
+            f"{folder} belongs to user {status.st_uid}",
+            "run diagnose as the node's user, or change the folder's owner",
+        )
     mode = stat.S_IMODE(status.st_mode)
     if mode & 0o077:
-        return warned(check, f"others may look into {folder} (mode {mode:04o})", f"chmod 0700 {folder}")
-    return passed(check, f"{folder} is this user's alone")
+        return warned(check, f"other users can access {folder} (mode {mode:04o})", f"chmod 0700 {folder}")
+    return passed(check, f"only this user can access {folder}")
 
 
 def check_space(folder: Path) -> Finding:
@@ -67,9 +75,11 @@ def judge_space(free_bytes: int, total_bytes: int) -> Finding:
     """A snapshot needs room for a second copy of the state, so little is too little."""
     check, detail = "data_dir.space", f"{free_bytes // 2**20} MiB free of {total_bytes // 2**20} MiB"
     if free_bytes < FREE_BYTES_FAIL:
-        return failed(check, detail, "make room before the node stops for want of it")
+        return failed(check, detail, "free disk space before the node runs out of it")
     if free_bytes < FREE_BYTES_WARN or free_bytes < total_bytes * FREE_SHARE_WARN:
-        return warned(check, detail, "make room, or a larger volume; a snapshot needs a second copy of the state")
+        return warned(
+            check, detail, "free disk space or enlarge the volume; a snapshot needs a second copy of the state"
+        )
     return passed(check, detail)
 
 
@@ -77,9 +87,15 @@ def check_file_system(kind: str, folder: Path) -> Finding:
     """It keeps what it was asked to keep."""
     check = "data_dir.file_system"
     if kind in IN_MEMORY:
-        return failed(check, f"{folder} is on {kind}, in memory", "put data_dir on a disk: all is lost at a reboot")
+        return failed(
+            check, f"{folder} is on {kind}, in memory", "put data_dir on a disk: otherwise a reboot loses all data"
+        )
     if kind in UNFIT or kind.startswith("fuse."):
-        return warned(check, f"{folder} is on {kind}", "put data_dir on a local ext4 or xfs: syncs and locks matter")
+        return warned(
+            check,
+            f"{folder} is on {kind}",
+            "put data_dir on a local ext4 or xfs file system: the node relies on fsync and file locks",
+        )
     return passed(check, kind)
 
 
@@ -95,7 +111,7 @@ def check_sync(folder: Path) -> Finding:
                 os.fsync(file.fileno())
                 times.append(time.perf_counter() - begun)
     except OSError as error:
-        return failed(check, f"a synced write in {folder} fails: {error.strerror}", "look at the disk and its mount")
+        return failed(check, f"a synced write in {folder} fails: {error.strerror}", "check the disk and its mount")
     finally:
         probe.unlink(missing_ok=True)
     return judge_sync(sorted(times)[_SYNCS // 2])
@@ -113,7 +129,7 @@ def check_lock(folder: Path) -> Finding:
     """Whether a node runs on it. Neither answer is wrong."""
     held = held_by_a_process(folder / "lock")
     if held is None:
-        return warned("data_dir.lock", "the lock cannot be looked at", "diagnose as the node's user")
+        return warned("data_dir.lock", "the lock cannot be checked", "run diagnose as the node's user")
     return passed("data_dir.lock", "held: a node runs" if held else "not held: no node runs")
 
 

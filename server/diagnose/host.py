@@ -36,9 +36,11 @@ def judge_memory(mode: str, problem: str, *, swap: bool) -> Finding:
     if not problem:
         return passed(check, "memory can be locked")
     if mode == "on":
-        return failed(check, problem, "allow it, or write memory_lock: auto")
+        return failed(check, problem, "allow memory locking, or set memory_lock: auto")
     return (
-        warned(check, problem, "allow it, or switch swap off") if swap else passed(check, f"{problem}; no swap is on")
+        warned(check, problem, "allow memory locking, or disable swap")
+        if swap
+        else passed(check, f"{problem}; no swap is on")
     )
 
 
@@ -54,5 +56,5 @@ def judge_swap(*, swap: bool, locked: bool) -> Finding:
 def judge_core_dumps(platform: str) -> Finding:
     """The node switches its own off (RLIMIT_CORE), and on Linux makes itself undumpable."""
     if platform != "linux":
-        return warned("host.core_dumps", "off by limit only", "keep the crash reporter of this system off, too")
-    return passed("host.core_dumps", "the node switches them off for itself")
+        return warned("host.core_dumps", "off by limit only", "disable this system's crash reporter too")
+    return passed("host.core_dumps", "the node disables core dumps for its own process")

@@ -67,11 +67,11 @@ def check_port(field: str, bind: str, *, running: bool) -> Finding:
             sock.bind(place)
     except OSError as error:
         if running:
-            return passed(check, f"{bind} is taken, and the node runs")
-        remedy = f"stop what listens there (ss -ltnp), or change {field}"
+            return passed(check, f"{bind} is in use, and the node is running")
+        remedy = f"stop the process that listens on the port (ss -ltnp), or change {field}"
         return failed(check, f"{bind} cannot be bound: {error.strerror or error}", remedy)
     if running:
-        remedy = "look at the node's log; its configuration may have changed since it was started"
+        remedy = "check the node's log; its configuration may have changed since it started"
         return warned(check, f"{bind} is free, although the node runs", remedy)
     return passed(check, f"{bind} is free")
 
@@ -85,8 +85,8 @@ def check_peers(context: Context) -> Iterator[Finding]:
         yield failed("peer.tls", error.message, "see the findings on certificates")
         return
     if not context.peers:
-        remedy = "none to give: a node that joined later does not have them in its configuration"
-        yield warned("peer.members", "the configuration names no other members, so none was looked at", remedy)
+        remedy = "no action needed: a node that joined later does not list the members in its configuration"
+        yield warned("peer.members", "the configuration lists no other members, so no peer was checked", remedy)
     for peer in context.peers:
         findings = (
             check_peer(peer, contexts.clients[Kind.CALL], context.timeout_s, join=not context.running),
@@ -97,7 +97,7 @@ def check_peers(context: Context) -> Iterator[Finding]:
             yield replace(finding, result=Result.WARN, remedy=_NOT_YET) if early else finding
 
 
-_NOT_YET = "nothing to do before the first start, if that node is not up yet; else look at the address and at firewalls"
+_NOT_YET = "expected before the first start, if that node is not up yet; otherwise check the address and firewalls"
 
 
 def check_peer(peer: Peer, context: ssl.SSLContext, timeout_s: float, *, join: bool) -> Finding:
@@ -126,11 +126,15 @@ def judge_opening(check: str, address: str, opening: Opening | None) -> Finding:
     1.3 with a certificate that it does not accept."""
     if opening is None:
         detail = f"{address} does not accept this node's certificate"
-        return failed(check, detail, "issue it with the CA that the peer trusts, and compare the clocks")
+        return failed(
+            check, detail, "issue this node's certificate with the CA that the peer trusts, and compare the clocks"
+        )
     if opening is Opening.NOT_A_MEMBER:
         detail = f"{address} does not know this node as a member"
-        return warned(check, detail, "on a new node: holdfast operator raft join; else compare the members' lists")
-    return passed(check, f"{address} takes this node's certificate")
+        return warned(
+            check, detail, "for a new node, run holdfast operator raft join; otherwise compare the member lists"
+        )
+    return passed(check, f"{address} accepts this node's certificate")
 
 
 def _opening(secure: ssl.SSLSocket) -> Opening | None:
@@ -175,17 +179,17 @@ def _reason(error: Exception) -> str:
     if isinstance(error, ssl.SSLError):
         return f"TLS fails: {error.reason}"
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "timed out"
     return str(getattr(error, "strerror", None) or type(error).__name__)
 
 
 def _remedy(error: Exception) -> str:
     if isinstance(error, ssl.SSLError):
-        return "issue its certificate with the cluster's CA, for the address that is dialled; compare the clocks"
+        return "issue the peer's certificate with the cluster CA, for the address in use; compare the clocks"
     if isinstance(error, ConnectionRefusedError):
         return f"start that node, or correct its address; {_UNLESS_REMOVED}"
-    return f"look at routes and firewalls between the two hosts, and at the address; {_UNLESS_REMOVED}"
+    return f"check the address, and the routes and firewalls between the two hosts; {_UNLESS_REMOVED}"
 
 
-_UNLESS_REMOVED = "nothing to do if it is no member any more (holdfast operator members)"
+_UNLESS_REMOVED = "no action needed if the node is no longer a member (holdfast operator members)"
 """The configuration names the founding members for ever."""

@@ -76,5 +76,5 @@ def _replication(channel: grpc.Channel, timeout_s: float) -> Mapping[str, Any]:
 
 def _problem(code: grpc.StatusCode) -> str:
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
-        return "it does not answer, or its certificate does not fit the address"
-    return f"it answers {code.name.lower()}"
+        return "the node does not respond, or its certificate does not match the address"
+    return f"the node returns {code.name.lower()}"

@@ -56,7 +56,7 @@ def _run(check: Check, context: Context) -> list[Finding]:
         findings.extend(check(context))
     except Exception as error:  # noqa: BLE001 - one check that breaks must not hide what the others found
         name = check.__name__.removeprefix("check_")
-        findings.append(failed(name, f"the check itself failed: {type(error).__name__}", "report this as a fault"))
+        findings.append(failed(name, f"the check itself failed: {type(error).__name__}", "report this as a bug"))
     return findings
 
 

@@ -35,7 +35,7 @@ class CaPaths:
     """`sys/cluster-ca`."""
 
     type = "cluster-ca"
-    help = "The CA that signs the certificates of nodes that join by a token."
+    help = "The CA that signs the certificates of nodes that join with a join token."
 
     def __init__(self, place: Place) -> None:
         self._place = place
@@ -43,17 +43,19 @@ class CaPaths:
     def paths(self) -> Sequence[PathSpec]:
         members: Mapping[str, Field] = {
             "certificate": Text("The CA's certificate (PEM).", bytes_max=65_536),
-            "private_key": Text("Its unencrypted private key (PEM).", bytes_max=65_536, secret=True),
+            "private_key": Text("The CA's unencrypted private key (PEM).", bytes_max=65_536, secret=True),
         }
         return (
             PathSpec(
                 "",
                 {
-                    Operation.READ: OperationSpec(self._read, "Which CA the cluster can sign with."),
+                    Operation.READ: OperationSpec(
+                        self._read, "Read the CA that the cluster can sign node certificates with."
+                    ),
                     Operation.UPDATE: OperationSpec(self._import, "Import the cluster's CA.", members),
-                    Operation.DELETE: OperationSpec(self._delete, "Forget the CA's private key."),
+                    Operation.DELETE: OperationSpec(self._delete, "Delete the CA's private key."),
                 },
-                "The CA that signs the certificates of nodes that join by a token.",
+                "The CA that signs the certificates of nodes that join with a join token.",
                 sudo=True,
             ),
         )
@@ -75,7 +77,7 @@ class CaPaths:
         )
         authority = Authority.load(given.certificate, given.private_key, "as it was given")
         if not authority.is_ca:
-            raise InvalidArgument("the certificate is not a CA's", field="certificate")
+            raise InvalidArgument("the certificate is not a CA certificate", field="certificate")
         known = x509.load_pem_x509_certificates(self._place.cluster_ca)
         if join_token.fingerprint(authority.certificate) not in [join_token.fingerprint(one) for one in known]:
             raise FailedPrecondition(
@@ -94,7 +96,8 @@ async def stored_authority(view: StorageView) -> Authority:
     stored = await view.get(CA)
     if stored is None:
         raise FailedPrecondition(
-            "the cluster cannot sign certificates: its CA's key was not imported (holdfast operator pki import-ca)"
+            "the cluster cannot sign certificates because the CA key was not imported: run holdfast operator"
+            " pki import-ca"
         )
     ca = decode(stored, StoredCa)
     return Authority.load(ca.certificate, ca.private_key, "as it is stored")

@@ -84,7 +84,7 @@ def join(token: JoinToken, wanted: Wanted, *, say: Callable[[str], None]) -> int
     a good one, WrongCluster, Unavailable when no address answers, and what the cluster answers."""
     for path in (*wanted.files.values(), wanted.data_dir / "journal"):
         if path.exists():
-            raise AlreadyExists(f"{path} exists: name an empty folder, or move away what is left of an earlier node")
+            raise AlreadyExists(f"{path} exists: use an empty folder, or move the files of the earlier node away")
     parse(_configuration(wanted, "holdfast"), wanted.config_file)
     wanted.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     key = new_key()
@@ -130,7 +130,7 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
     try:
         shown = ssl.get_server_certificate((host, port), timeout=CONNECT_S)
     except (OSError, ValueError) as error:
-        raise Unavailable(f"nothing that speaks TLS answers at {address} ({type(error).__name__})") from None
+        raise Unavailable(f"no TLS server responds at {address} ({type(error).__name__})") from None
     leaf = x509.load_pem_x509_certificate(shown.encode())
     # gRPC takes a certificate that is pinned itself for a root; its own name satisfies the check of names.
     options = [("grpc.ssl_target_name_override", name) for name in _names(leaf)[:1]]
@@ -147,9 +147,9 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
         genuine = False
     if not genuine:
         raise WrongCluster(
-            f"{address} is not of the cluster that made the join token: its certificate is not of the CA with "
-            "that fingerprint. Nothing was sent to it. Either somebody is between here and there, or the cluster's CA "
-            "was replaced: make a new token"
+            f"{address} does not belong to the cluster that created the join token: its certificate was not"
+            " issued by the CA with the token's fingerprint. Nothing was sent. Either the connection is"
+            " intercepted, or the cluster's CA was replaced: create a new token"
         )
     return answer.certificate
 
@@ -176,7 +176,7 @@ def _redeem(
         try:
             grpc.channel_ready_future(channel).result(timeout=CONNECT_S)
         except grpc.FutureTimeoutError:
-            raise Unavailable(f"{address} could not be reached, or its certificate is not for this address") from None
+            raise Unavailable(f"{address} is unreachable, or its certificate does not match this address") from None
         return _called(address, lambda: JoinServiceStub(channel).Redeem(request, timeout=CALL_S))
 
 

@@ -12,19 +12,28 @@ from holdfast.proto.errors import InvalidArgument
 
 
 @click.command()
-@click.option("--join-token", required=True, metavar="TOKEN", help="The token; @FILE, or - for standard input.")
-@click.option("--node-id", required=True, metavar="ID", help="The new node's id, one that was never used.")
-@click.option("--cluster-address", required=True, metavar="ADDRESS", help="Where other nodes dial it, host:port.")
-@click.option("--api-address", required=True, metavar="ADDRESS", help="Where clients dial it, host:port.")
-@click.option("--bind", default="", metavar="HOST", help="The host to listen on.  [default: as dialled]")
-@click.option("--metrics-bind", default="", metavar="ADDRESS", help="The port of metrics and health, host:port.")
+@click.option("--join-token", required=True, metavar="TOKEN", help="The join token; @FILE, or - for standard input.")
+@click.option("--node-id", required=True, metavar="ID", help="The new node's id, which must never have been used.")
+@click.option(
+    "--cluster-address",
+    required=True,
+    metavar="ADDRESS",
+    help="The address at which other nodes reach this node, host:port.",
+)
+@click.option(
+    "--api-address", required=True, metavar="ADDRESS", help="The address at which clients reach this node, host:port."
+)
+@click.option("--bind", default="", metavar="HOST", help="The host to listen on.  [default: the host of each address]")
+@click.option(
+    "--metrics-bind", default="", metavar="ADDRESS", help="The address for metrics and health checks, host:port."
+)
 @click.option(
     "--config-dir", type=click.Path(file_okay=False, path_type=Path), default=Path("/etc/holdfast"),
-    show_default=True, metavar="DIR", help="Where node.yaml, the key and the certificates are written.",
+    show_default=True, metavar="DIR", help="The folder to write node.yaml, the key and the certificates to.",
 )  # fmt: skip
 @click.option(
     "--data-dir", type=click.Path(file_okay=False, path_type=Path), default=Path("/var/lib/holdfast"),
-    show_default=True, metavar="DIR", help="Where the node will keep its data.",
+    show_default=True, metavar="DIR", help="The node's data folder.",
 )  # fmt: skip
 @click.option("--format", "style", type=click.Choice(["table", "json"]), default="table", show_default=True)
 def join(

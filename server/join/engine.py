@@ -44,11 +44,11 @@ KEPT = timedelta(days=1)
 CSR_BYTES_MAX = 4096
 
 REDEEMED: Mapping[str, Field] = {
-    "secret": Text("The token's secret.", secret=True),
+    "secret": Text("The join token's secret.", secret=True),
     "node_id": Text("The new node's id."),
-    "certificate_request": Text("PKCS #10, DER, base64.", bytes_max=2 * CSR_BYTES_MAX),
-    "cluster_address": Text("Where other nodes dial it."),
-    "api_address": Text("Where clients dial it."),
+    "certificate_request": Text("The node's CSR (PKCS #10), as base64-encoded DER.", bytes_max=2 * CSR_BYTES_MAX),
+    "cluster_address": Text("The address at which other nodes reach the new node, host:port."),
+    "api_address": Text("The address at which clients reach the new node, host:port."),
 }
 """What a machine brings that redeems a join token."""
 
@@ -68,35 +68,37 @@ class _Tokens:
     """`sys/join-token`."""
 
     type = "join-token"
-    help = "Tokens that nodes join with."
+    help = "Join tokens for new nodes."
 
     def __init__(self, place: Place) -> None:
         self._place = place
 
     def paths(self) -> Sequence[PathSpec]:
         members: Mapping[str, Field] = {
-            "ttl": Duration("How long it can be used; an hour when not given."),
-            "node_id": Text("The only node id that may use it."),
-            "hosts": Hosts("The only host names and addresses that the certificate may name."),
-            "voter": Boolean("Whether the node votes once it has caught up.", default=True),
-            "share_keys": Boolean("Whether other members may hand the root key to the node.", default=False),
+            "ttl": Duration("The join token's TTL. Default: one hour."),
+            "node_id": Text("The only node id that may use the join token."),
+            "hosts": Hosts("The only host names and IP addresses that the node's certificate may include."),
+            "voter": Boolean("Whether the node becomes a voter once it has caught up.", default=True),
+            "share_keys": Boolean("Whether other members may send the root key to the node.", default=False),
         }
-        create = OperationSpec(self._create, "Make a join token.", members)
+        create = OperationSpec(self._create, "Create a join token.", members)
         return (
             PathSpec(
                 "",
                 {Operation.UPDATE: create, Operation.LIST: OperationSpec(self._list, "List the ids of join tokens.")},
-                "One-time tokens that let new nodes in.",
+                "Single-use tokens with which new nodes join the cluster.",
                 sudo=True,
             ),
             PathSpec(
                 "{id}",
                 {
-                    Operation.READ: OperationSpec(self._read, "What a join token may do, and who used it."),
+                    Operation.READ: OperationSpec(
+                        self._read, "Read a join token's restrictions, and which node used it."
+                    ),
                     Operation.DELETE: OperationSpec(self._revoke, "Revoke a join token."),
                 },
-                "One join token.",
-                captures={"id": "The id of the token, as the list shows it."},
+                "A join token.",
+                captures={"id": "The join token's id, as shown in the list."},
                 sudo=True,
             ),
         )
@@ -105,14 +107,15 @@ class _Tokens:
         authority = self._place.api_ca
         if authority is None:
             raise FailedPrecondition(
-                "the certificate of the API port (api.tls) was not signed directly by a CA in api.tls.ca_file, so a "
-                "new machine could not know this cluster by a fingerprint: name the CA there, or add the node by hand"
+                "the API certificate (api.tls) was not signed directly by a CA in api.tls.ca_file, so a new"
+                " node could not identify this cluster by a CA fingerprint: add the CA to that file, or join"
+                " the node manually"
             )
         await stored_authority(view)  # raises when nothing could be signed
         await self._make_room(ctx, view)
         ttl_s = ctx.data["ttl"] or TTL_S_DEFAULT
         if ttl_s > TTL_S_MAX:
-            raise InvalidArgument(f"a join token lives for at most {TTL_S_MAX // 86_400} days", field="ttl")
+            raise InvalidArgument(f"a join token's TTL is at most {TTL_S_MAX // 86_400} days", field="ttl")
         record = StoredToken(
             created=ctx.now,
             expires=ctx.now + timedelta(seconds=ttl_s),
@@ -140,7 +143,7 @@ class _Tokens:
             else:
                 kept += 1
         if kept >= TOKENS_MAX:
-            raise Overloaded(f"{kept} join tokens are stored, the most allowed: revoke some of them")
+            raise Overloaded(f"the limit of {kept} stored join tokens is reached: revoke some of them")
 
     async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:
         return Response(data={"keys": await all_names(view, TOKENS)})
@@ -159,7 +162,7 @@ class _Nodes:
     """`sys/join-node`."""
 
     type = "join-node"
-    help = "The nodes that joined by a token."
+    help = "The nodes that were admitted to the cluster."
 
     def __init__(self, place: Place) -> None:
         self._place = place
@@ -167,24 +170,26 @@ class _Nodes:
     def paths(self) -> Sequence[PathSpec]:
         trust = OperationSpec(
             self._update,
-            "Trust a node.",
-            {"share_keys": Boolean("Whether it may be handed the root key.", default=False)},
+            "Set whether a node is trusted with the root key.",
+            {"share_keys": Boolean("Whether other members may send the root key to the node.", default=False)},
         )
         return (
             PathSpec(
                 "",
-                {Operation.LIST: OperationSpec(self._list, "List the nodes that were let in.")},
-                "The nodes.",
+                {Operation.LIST: OperationSpec(self._list, "List the admitted nodes.")},
+                "The admitted nodes.",
                 sudo=True,
             ),
             PathSpec(
                 "{node_id}",
                 {
-                    Operation.READ: OperationSpec(self._read, "How a node came in."),
+                    Operation.READ: OperationSpec(self._read, "Read how a node joined."),
                     Operation.UPDATE: trust,
-                    Operation.DELETE: OperationSpec(self._forget, "Let the id be used by a token again."),
+                    Operation.DELETE: OperationSpec(
+                        self._forget, "Delete a node's record, so that its id can be used with a join token again."
+                    ),
                 },
-                "A node that was let in: by a token, by hand, or as a founder.",
+                "A node that was admitted: with a join token, manually, or as a founding member.",
                 captures={"node_id": "The id of the node."},
                 sudo=True,
             ),
@@ -196,7 +201,7 @@ class _Nodes:
     async def _node(self, ctx: HandlerContext, view: StorageView) -> StoredNode:
         stored = await view.get(f"{NODES}/{ctx.fields['node_id']}")
         if stored is None:
-            raise NotFound("nothing is known of a node of this id")
+            raise NotFound("there is no record of a node with this id")
         return decode(stored, StoredNode)
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -208,7 +213,7 @@ class _Nodes:
         node_id = ctx.fields["node_id"]
         stored = await view.get(f"{NODES}/{node_id}")
         if stored is None and all(member.node_id != node_id for member in self._place.members()):
-            raise NotFound("no member has this id, and nothing is known of it")
+            raise NotFound("no member has this id, and there is no record of it")
         joined = ctx.now if stored is None else decode(stored, StoredNode).joined
         view.put(f"{NODES}/{node_id}", encode(StoredNode(joined=joined, share_keys=ctx.data["share_keys"])))
         return Response()
@@ -224,7 +229,7 @@ class _Join:
     token."""
 
     type = "join"
-    help = "Lets a node with a join token into the cluster."
+    help = "Admits a node that has a join token to the cluster."
 
     def __init__(self, place: Place) -> None:
         self._place = place
@@ -234,7 +239,7 @@ class _Join:
             PathSpec(
                 "",
                 {Operation.UPDATE: OperationSpec(self._redeem, "Redeem a join token.", REDEEMED)},
-                "Lets a new node in, by a join token.",
+                "Admits a new node that has a join token.",
                 sudo=True,
             ),
         )
@@ -271,20 +276,22 @@ class _Join:
     ) -> StoredToken:
         stored = await view.get(f"{TOKENS}/{name}")
         if stored is None:
-            raise PermissionDenied("this cluster knows no such join token: it was revoked, or is of another cluster")
+            raise PermissionDenied("unknown join token: it was revoked, or belongs to another cluster")
         record = decode(stored, StoredToken)
         if record.used_by:
             raise FailedPrecondition(
-                f"the join token was used already, by node {record.used_by}. If that was not you, somebody else has "
-                "it: remove that node from the cluster. Else make a new token"
+                f"the join token was used already, by node {record.used_by}. If that node is not yours, the"
+                " token has leaked: remove the node from the cluster. Otherwise create a new token"
             )
         if record.expires <= ctx.now:
-            raise FailedPrecondition(f"the join token expired at {rfc3339(record.expires)}: make a new one")
+            raise FailedPrecondition(f"the join token expired at {rfc3339(record.expires)}: create a new one")
         if record.node_id not in ("", node_id):
-            raise PermissionDenied(f"the join token is for node {record.node_id} alone", details={})
+            raise PermissionDenied(f"the join token is only valid for node {record.node_id}", details={})
         strange = [host for host in hosts if record.hosts and host not in record.hosts]
         if strange:
-            raise PermissionDenied(f"the join token allows no certificate for {strange[0]}, an address of the new node")
+            raise PermissionDenied(
+                f"the join token does not allow a certificate for {strange[0]}, an address of the new node"
+            )
         return record
 
     async def _check_free(self, ctx: HandlerContext, view: StorageView, node_id: str, hosts: Sequence[str]) -> None:
@@ -294,26 +301,26 @@ class _Join:
             raise FailedPrecondition(f"{node_id} is a member: choose an id that was never used")
         if await view.get(f"{NODES}/{node_id}") is not None:
             raise FailedPrecondition(
-                f"{node_id} was a member before: choose an id that was never used, or have the old node removed and "
-                "forgotten (holdfast operator raft join-token forget)"
+                f"{node_id} was a member before: choose an id that was never used, or remove the old node and"
+                " delete its record (holdfast operator raft join-token forget)"
             )
         taken = {address for m in members for address in (m.cluster_address, m.api_address)}
         for field in ("cluster_address", "api_address"):
             if ctx.data[field] in taken:
-                raise FailedPrecondition(f"{field} is a member's already", details={"field": field})
+                raise FailedPrecondition(f"{field} is already used by a member", details={"field": field})
         held = {as_compared(parse_address(address).host) for address in taken}
         if as_compared(node_id) in held:  # the certificate names the id as a host, too
             raise FailedPrecondition(f"{node_id} is the host of a member: choose another id")
         held |= {as_compared(member.node_id) for member in members}
         for host in hosts:
             if as_compared(host) in held and not is_loopback(host):
-                raise FailedPrecondition(f"{host} is the host or the id of a member: name the new node's own")
+                raise FailedPrecondition(f"{host} is the host or the id of a member: use the new node's own host")
 
 
 async def _token(view: StorageView, name: str) -> StoredToken:
     stored = await view.get(f"{TOKENS}/{name}")
     if stored is None:
-        raise NotFound("there is no join token of this id")
+        raise NotFound("there is no join token with this id")
     return decode(stored, StoredToken)
 
 

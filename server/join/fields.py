@@ -25,7 +25,7 @@ def node_id_of(text: str, *, field: str = "node_id", empty_ok: bool = False) -> 
     if not text and empty_ok:
         return ""
     if not NODE_ID_PATTERN.fullmatch(text) or text == "ca":
-        raise InvalidArgument(f'{field} is no node id: {NODE_ID_RULE}, and not "ca"', field=field)
+        raise InvalidArgument(f'{field} is not a valid node id: use {NODE_ID_RULE}, and not "ca"', field=field)
     return text
 
 
@@ -43,7 +43,7 @@ class Hosts(Texts):
                 parse_address(f"[{text}]:1" if ":" in text else f"{text}:1").host for text in super().read(value, name)
             )
         except ValueError:
-            raise InvalidArgument(f"one of {name} is neither a host name nor an IP address", field=name) from None
+            raise InvalidArgument(f"an item of {name} is neither a host name nor an IP address", field=name) from None
 
 
 def secret_of(data: Mapping[str, Any]) -> bytes:
@@ -63,9 +63,9 @@ def public_key_of(data: Mapping[str, Any]) -> ec.EllipticCurvePublicKey:
         request = x509.load_der_x509_csr(base64.b64decode(data["certificate_request"], validate=True))
         genuine, key = request.is_signature_valid, request.public_key()
     except (ValueError, TypeError, binascii.Error):
-        raise InvalidArgument("the certificate request does not parse", field="certificate_request") from None
+        raise InvalidArgument("cannot parse the CSR", field="certificate_request") from None
     if not genuine or not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise InvalidArgument("the certificate request is not signed with a P-256 key", field="certificate_request")
+        raise InvalidArgument("the CSR is not signed with a P-256 key", field="certificate_request")
     return key
 
 
@@ -76,7 +76,7 @@ def address_of(data: Mapping[str, Any], field: str) -> Address:
     except ValueError as error:
         raise InvalidArgument(f"{field}: {error}", field=field) from None
     if address.unspecified:
-        raise InvalidArgument(f"{field} cannot be dialled by others", field=field)
+        raise InvalidArgument(f"{field} is not an address that other machines can connect to", field=field)
     return address
 
 

@@ -73,7 +73,7 @@ class Joining:
             if not isinstance(outcome, Conflicted):
                 return
         raise Conflict(
-            "the node is a member, and what is known of it kept changing: add it again, so that it is trusted"
+            "the node is a member, but its record was changed concurrently: add the node again, so that it is trusted"
         )
 
     def _trusted(self) -> bytes:

@@ -22,7 +22,12 @@ _FOLDERS = click.option(
 )  # fmt: skip
 _REPORTS = click.argument("reports", nargs=-1, type=click.Path(dir_okay=False, path_type=Path), metavar="[REPORT]...")
 _FORMAT = click.option(
-    "--format", "style", type=click.Choice(["table", "json"]), default="table", show_default=True, help="How to answer."
+    "--format",
+    "style",
+    type=click.Choice(["table", "json"]),
+    default="table",
+    show_default=True,
+    help="The output format.",
 )
 
 
@@ -43,7 +48,9 @@ def recover() -> None:
 
 @recover.command()
 @click.option("--data-dir", required=True, type=click.Path(file_okay=False, path_type=Path), metavar="DIR")
-@click.option("--out", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE", help="Write the report here.")
+@click.option(
+    "--out", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE", help="Write the report to this file."
+)
 @_FORMAT
 def inspect(data_dir: Path, out: Path | None, style: str) -> None:
     """Read a stopped node's folder, and write a report to compare with those of other machines.
@@ -90,12 +97,14 @@ def plan(data_dirs: tuple[Path, ...], reports: tuple[Path, ...], style: str) -> 
 @recover.command()
 @_FOLDERS
 @_REPORTS
-@click.option("--confirm", metavar="CLUSTER", help="The cluster's name: the confirmation, where nobody can be asked.")
+@click.option(
+    "--confirm", metavar="CLUSTER", help="The cluster's name, as confirmation when there is no terminal to prompt on."
+)
 @click.option("--cluster-address", default="", metavar="ADDRESS", help="The node's new cluster address, if it moved.")
 @click.option("--api-address", default="", metavar="ADDRESS", help="The node's new API address, if it moved.")
 @click.option(
     "--give-up-restore", is_flag=True,
-    help="Give up a restore whose snapshot file is nowhere any more, and everything written after it.",
+    help="Abandon a pending restore whose snapshot file is lost, and everything written after it.",
 )  # fmt: skip
 @_FORMAT
 def apply(
@@ -123,7 +132,9 @@ def apply(
 
     harden()
     if not data_dirs:
-        raise InvalidArgument("name the data folder of the node to recover from: --data-dir DIR", field="data-dir")
+        raise InvalidArgument(
+            "the data folder of the node to recover from is required: --data-dir DIR", field="data-dir"
+        )
     for field, address in (("cluster-address", cluster_address), ("api-address", api_address)):
         _check_address(field, address)
 
@@ -161,7 +172,8 @@ def _confirm(text: str, cluster_name: str, given: str | None) -> None:
     """Raises FailedPrecondition unless the cluster's name is given."""
     if given is None and not sys.stdin.isatty():
         raise FailedPrecondition(
-            f"{text} Nothing was done, because nobody can be asked here. Add --confirm {cluster_name} to go ahead"
+            f"{text} Nothing was done, because there is no terminal to prompt on. Add --confirm {cluster_name}"
+            " to go ahead"
         )
     if given is None:
         click.echo(f"{text}\nType the cluster's name ({cluster_name}) to go ahead: ", nl=False, err=True)

@@ -72,15 +72,15 @@ def opened(data_dir: Path) -> Iterator[Stopped]:
     owner_uid = data_dir.stat().st_uid
     if owner_uid != os.geteuid():
         raise FailedPrecondition(
-            f"{data_dir} belongs to another user (id {owner_uid}), whose node could not use what this would write "
-            f"there. Run this as that user: sudo -u '#{owner_uid}' ..."
+            f"{data_dir} belongs to another user (id {owner_uid}), whose node could not use files written by"
+            f" you. Run this command as that user: sudo -u '#{owner_uid}' ..."
         )
     with ExitStack() as held:
         held.enter_context(DataFolder(data_dir))
         owner = identity.read(data_dir)
         assert owner is not None, "it was there a moment ago"
         if owner.left_behind:
-            raise FailedPrecondition(f"{data_dir}: {owner.node_id} was given up in an earlier recovery. Leave it out")
+            raise FailedPrecondition(f"{data_dir}: {owner.node_id} was removed by an earlier recovery. Leave it out")
         try:
             journal_store = RocksStore.open(data_dir / "journal")
             held.callback(journal_store.close)
@@ -143,15 +143,15 @@ def read_report(path: Path) -> Survivor:
     """Raises InvalidArgument for anything but a report as it was written."""
     try:
         if path.stat().st_size > REPORT_BYTES_MAX:
-            raise InvalidArgument(f"{path} is no recovery report: it is too large")
+            raise InvalidArgument(f"{path} is too large to be a recovery report")
         report = msgspec.json.decode(path.read_bytes(), type=_Report)
     except OSError as error:
         raise InvalidArgument(f"{path} cannot be read: {error.strerror or error}") from None
     except MALFORMED:
-        raise InvalidArgument(f"{path} is no recovery report, or was damaged on the way; make it again") from None
+        raise InvalidArgument(f"{path} is not a recovery report, or was damaged in transfer; create it again") from None
     body = msgspec.json.encode(report.survivor)
     if report.format != REPORT_FORMAT or hashlib.sha256(body).hexdigest() != report.sha256:
-        raise InvalidArgument(f"{path} is damaged, or of another version; make it again")
+        raise InvalidArgument(f"{path} is damaged, or was written by another version; create it again")
     return report.survivor
 
 
@@ -186,8 +186,8 @@ def check_silent(plan: Plan, probe: Probe = accepts) -> None:
     if alive:
         shown = ", ".join(f"{member.node_id} ({member.cluster_address})" for member in alive)
         raise FailedPrecondition(
-            f"something answers at the address of {shown}. If it is the node, stop it, and give its data folder or "
-            "report too; if its machine only half lives, switch it off first"
+            f"a process accepts connections at the address of {shown}. If it is the node, stop it and include"
+            " its data folder or report; if its machine is partly running, switch it off first"
         )
 
 
@@ -201,11 +201,12 @@ def check_complete(plan: Plan, data_dir: Path) -> None:
             else "No survivor has it: copy it from where it was restored from (under another name, the "
             f"SHA-256 decides), or from {RESTORE_FOLDER}/ of a lost node's data folder"
         )
-        otherwise = "" if holders else f". If it is nowhere any more, see {GIVE_UP_RESTORE}"
+        otherwise = "" if holders else f". If the file is lost, see {GIVE_UP_RESTORE}"
         raise FailedPrecondition(
-            f"the log of {plan.best.node_id} holds a restore that was not carried out yet; its data folder lacks the "
-            f"snapshot file for it (SHA-256 {sha256}): alone it would wait for the file for ever. Nothing was done. "
-            f"{source} to {place}, readable for the node's user, and run this again{otherwise}"
+            f"the log of {plan.best.node_id} holds a restore that was not applied yet, and its data folder"
+            f" lacks the snapshot file (SHA-256 {sha256}), so the node would wait for the file forever."
+            f" Nothing was done. {source} to {place}, readable for the node's user, and run this"
+            f" again{otherwise}"
         )
 
 

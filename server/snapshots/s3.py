@@ -68,7 +68,9 @@ class S3Target:
             for operation in ("PutObject", "UploadPart"):
                 self._client.meta.events.register(f"before-call.s3.{operation}", _add_digest)
         except (self._errors.BotoCoreError, ValueError) as error:
-            raise ConfigError(f"snapshots.s3: no client can be made of it ({type(error).__name__})") from None
+            raise ConfigError(
+                f"snapshots.s3: cannot create an S3 client from these settings ({type(error).__name__})"
+            ) from None
 
     @property
     def label(self) -> str:
@@ -92,7 +94,7 @@ class S3Target:
         self._translated("upload", lambda: self._client.upload_file(str(file), self._bucket, key, Config=self._parts))
         if self._translated("read back", lambda: self._hash(key)) != sha256:
             self.remove(name)
-            raise Unavailable(f"{self.label} does not give back what was put there")
+            raise Unavailable(f"{self.label} returned different data than was uploaded")
 
     def _hash(self, key: str) -> bytes:
         digest = hashlib.sha256()
@@ -117,7 +119,9 @@ class S3Target:
             answer = getattr(cause, "response", {})
             code = str(answer.get("Error", {}).get("Code", "unknown"))
             if code == "NoSuchBucket":
-                raise Unavailable(f"there is no bucket {self._bucket}: make it, or correct snapshots.target") from None
+                raise Unavailable(
+                    f"there is no bucket {self._bucket}: create it, or correct snapshots.target"
+                ) from None
             raise Unavailable(f"{self.label}: {what} was refused ({code[:64]})") from None
         except Exception as error:  # noqa: BLE001 - botocore, s3transfer, urllib3 and the OS each have a tree of their own
             raise Unavailable(f"{self.label}: {what} failed ({describe_failure(error)})") from None

@@ -123,7 +123,7 @@ class SnapshotSchedule:
             if isinstance(error, NoSpace):
                 self._backoff_s = 0.0  # put off, and looked at again soon
         except Exception:
-            self._failed(Unavailable("the schedule met something that was not foreseen: see the log"))
+            self._failed(Unavailable("the scheduled snapshot failed unexpectedly: see the log"))
             raise
         return LOOK_S
 
@@ -210,7 +210,7 @@ class SnapshotSchedule:
             await self._work(store.close)
         expected = sum(reader.metadata.records.values())
         if await self._count(scratch) != expected:
-            raise Corruption("a snapshot that was unpacked has another number of records than were put into it")
+            raise Corruption("the unpacked snapshot has a different number of records than were saved")
 
     async def _count(self, scratch: Path) -> int:
         store = await self._work(lambda: RocksStore.open(scratch))

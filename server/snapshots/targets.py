@@ -132,7 +132,7 @@ class FolderTarget:
                     os.fsync(copy.fileno())
                 with temporary.open("rb") as copied:
                     if sha256_of(copied) != sha256:
-                        raise Unavailable(f"the folder {self._folder} does not give back what was put there")
+                        raise Unavailable(f"the folder {self._folder} returned different data than was written")
                 temporary.replace(self._folder / name)
             finally:
                 temporary.unlink(missing_ok=True)

@@ -55,9 +55,9 @@ class Attempts:
             self._failed.popleft()
         own = sum(name == host for _, name in self._failed)
         if own >= FAILURES_PER_ADDRESS or len(self._failed) >= FAILURES_TOGETHER:
-            raise Overloaded("too many attempts to join failed of late: wait a minute", retry_after_ms=60_000)
+            raise Overloaded("too many recent attempts to join have failed: retry in a minute", retry_after_ms=60_000)
         if self._under_way >= UNDER_WAY_MAX:
-            raise Overloaded("other machines are joining at this moment: try again")
+            raise Overloaded("other nodes are joining at the moment: retry")
         self._under_way += 1
 
     def end(self, host: str, *, failed: bool) -> None:
@@ -87,8 +87,8 @@ class Redemption:
         return [
             sys_mount(
                 "join/redeem",
-                "Makes a member of a machine that has a join token.",
-                PathSpec("", {Operation.UPDATE: redeem}, "A new machine."),
+                "Adds a node that has a join token to the cluster.",
+                PathSpec("", {Operation.UPDATE: redeem}, "A node that joins with a join token."),
             )
         ]
 
@@ -127,6 +127,7 @@ class Redemption:
                     raise
             except AlreadyExists:
                 raise FailedPrecondition(
-                    f"{member.node_id} became a member in another way meanwhile: make a new token and choose another id"
+                    f"{member.node_id} became a member by another request in the meantime: create a new token"
+                    " and choose another id"
                 ) from None
             await asyncio.sleep(RETRY_S)

@@ -56,27 +56,29 @@ Recover = Callable[[str], Awaitable[bytes]]
 """The root key, opened by the unseal provider of this name."""
 
 _REKEY = {
-    "secret_shares": Integer("How many new shares are made; 5 when not given.", default=0),
-    "secret_threshold": Integer("How many of them open a node; 3 when not given.", default=0),
-    "require_verification": Boolean("Whether the new shares count only once they were seen to work.", default=False),
-    "pgp_keys": Texts("OpenPGP keys to encrypt the shares to, one each.", distinct=False),
-    "age_recipients": Texts("age recipients to encrypt the shares to, one each.", distinct=False),
+    "secret_shares": Integer("The number of new key shares. Default: 5.", default=0),
+    "secret_threshold": Integer("The number of key shares needed to unseal a node. Default: 3.", default=0),
+    "require_verification": Boolean(
+        "Whether the new key shares take effect only after they are verified.", default=False
+    ),
+    "pgp_keys": Texts("OpenPGP public keys to encrypt the key shares to, one for each share.", distinct=False),
+    "age_recipients": Texts("age recipients to encrypt the key shares to, one for each share.", distinct=False),
     "rotate_root_key": Boolean(
         "Also replace the root key, and invalidate all batch tokens. Implies `require_verification`.", default=False
     ),
 }
-_RECOVER = {"nonce": NONCE, "provider": Text("The unseal provider that opens the root key.", required=True)}
+_RECOVER = {"nonce": NONCE, "provider": Text("The auto-unseal provider that decrypts the root key.", required=True)}
 _POLICY = {
-    "interval": Duration("The age at which a key is replaced; 0 for never."),
+    "interval": Duration("The age at which the data key is rotated; 0 disables rotation by age."),
     "max_operations": Integer(
-        "How many encryptions a key is replaced before.",
+        "The number of encryptions before which the data key is rotated.",
         minimum=key_policy.ENCRYPTIONS_MIN,
         maximum=ENCRYPTIONS_PER_TERM_MAX,
     ),
-    "enabled": Boolean("Always true: a key is never used past its bound."),
-    "reencrypt": Boolean("Whether data under old keys is encrypted anew."),
-    "rate": Integer("How many records a second are encrypted anew at most."),
-    "keep_terms": Integer("How many of the newest keys are kept when nothing is encrypted under them."),
+    "enabled": Boolean("Always true: automatic rotation by number of encryptions cannot be disabled."),
+    "reencrypt": Boolean("Whether data under old key terms is re-encrypted."),
+    "rate": Integer("The maximum number of records re-encrypted per second."),
+    "keep_terms": Integer("How many of the newest key terms are retained even if no data uses them."),
 }
 
 _REKEY_POLICY = Operation.UPDATE, "sys/rekey/init"
@@ -111,66 +113,81 @@ class KeyPaths:
         """What the core mounts beside `sys/`."""
         read, update, delete, shares = Operation.READ, Operation.UPDATE, Operation.DELETE, Guard.SHARES
         verification = {
-            read: act(self._verification, "Read how far it has come.", guard=shares),
-            update: act(self._rekey_verify, "Give a new share.", GIVEN, guard=shares),
-            delete: act(self._verification_restart, "Begin it anew.", allowed_as=_REKEY_POLICY),
+            read: act(self._verification, "Read the progress of the rekey.", guard=shares),
+            update: act(self._rekey_verify, "Submit a new key share for verification.", GIVEN, guard=shares),
+            delete: act(self._verification_restart, "Restart the verification.", allowed_as=_REKEY_POLICY),
         }
-        give = act(self._rekey_update, "Give a share.", GIVEN, guard=shares, must_arrive=_may_be_in_force)
-        recover = act(self._rekey_recover, "Have a provider do it.", _RECOVER, must_arrive=_may_be_in_force)
+        give = act(self._rekey_update, "Submit a current key share.", GIVEN, guard=shares, must_arrive=_may_be_in_force)
+        recover = act(
+            self._rekey_recover,
+            "Rekey with an auto-unseal provider instead of the key shares.",
+            _RECOVER,
+            must_arrive=_may_be_in_force,
+        )
 
         root = TokenCeremony(self._root, lambda: self._event("root_token_generated"))
 
         def rotation_policy(alias_of: str = "") -> dict[Operation, OperationSpec]:
             return {
-                read: act(self._policy, "Read when keys are replaced.", alias_of=alias_of),
-                update: act(self._set_policy, "Change when keys are replaced.", _POLICY, alias_of=alias_of),
+                read: act(self._policy, "Read the automatic rotation settings of the data key.", alias_of=alias_of),
+                update: act(
+                    self._set_policy,
+                    "Change the automatic rotation settings of the data key.",
+                    _POLICY,
+                    alias_of=alias_of,
+                ),
             }
 
         def new_key(alias_of: str = "") -> dict[Operation, OperationSpec]:
-            return {update: act(self._rotate, "Replace it.", alias_of=alias_of)}
+            return {update: act(self._rotate, "Rotate the data key.", alias_of=alias_of)}
 
         def rekeying(under: str, alias_of: str = "") -> tuple[PathSpec, ...]:
             rekey = {
-                read: act(self._rekey_status, "Read how far it has come.", guard=shares),
-                update: act(self._rekey_init, "Begin one.", _REKEY, alias_of=alias_of),
-                delete: act(self._rekey_cancel, "Give it up.", allowed_as=_REKEY_POLICY),
+                read: act(self._rekey_status, "Read the progress of the rekey.", guard=shares),
+                update: act(self._rekey_init, "Start a rekey.", _REKEY, alias_of=alias_of),
+                delete: act(self._rekey_cancel, "Cancel the rekey.", allowed_as=_REKEY_POLICY),
             }
             return (
-                PathSpec(f"{under}init", rekey, "A rekey.", sudo=True),
-                PathSpec(f"{under}update", {update: give}, "The shares in force, which allow it."),
-                PathSpec(f"{under}verify", verification, "The new shares, which are seen to work.", sudo=True),
+                PathSpec(f"{under}init", rekey, "The rekey operation.", sudo=True),
+                PathSpec(f"{under}update", {update: give}, "Authorizes the rekey with the current key shares."),
+                PathSpec(f"{under}verify", verification, "Verifies the new key shares.", sudo=True),
             )
 
         return [
             sys_mount(
                 "rekey",
-                "New shares of the root key.",
+                "Generates new unseal key shares.",
                 *rekeying(""),
-                PathSpec("recover", {update: recover}, "A rekey without the shares that are lost.", sudo=True),
+                PathSpec("recover", {update: recover}, "Rekeys when the key shares are lost.", sudo=True),
             ),
             sys_mount(
                 "generate-root",
-                "A new root token, by the holders of shares.",
+                "Generates a root token, authorized by key shares.",
                 *root.paths("The generation of a root token."),
             ),
             sys_mount(
                 "rotate",
-                "The key that data is encrypted with.",
-                PathSpec("", new_key(), "A new key.", sudo=True),
-                PathSpec("config", rotation_policy(), "When keys are replaced by themselves.", sudo=True),
-                PathSpec("keyring", new_key("sys/rotate"), "A new key, by OpenBao's name.", sudo=True),
+                "The data encryption key.",
+                PathSpec("", new_key(), "Rotates the data key.", sudo=True),
+                PathSpec("config", rotation_policy(), "Automatic rotation of the data key.", sudo=True),
+                PathSpec("keyring", new_key("sys/rotate"), "Rotates the data key (OpenBao's path).", sudo=True),
                 PathSpec(
                     "keyring/config",
                     rotation_policy("sys/rotate/config"),
-                    "When keys are replaced, by OpenBao's name.",
+                    "Automatic rotation of the data key (OpenBao's path).",
                     sudo=True,
                 ),
                 *rekeying("root/", "sys/rekey/init"),  # OpenBao's names
             ),
             sys_mount(
                 "key-status",
-                "The key that data is encrypted with.",
-                PathSpec("", {read: act(self._key_status, "Read what is known of it.")}, "The key in use.", sudo=True),
+                "The data encryption key.",
+                PathSpec(
+                    "",
+                    {read: act(self._key_status, "Read the data key's term, age and number of encryptions.")},
+                    "The active data key.",
+                    sudo=True,
+                ),
             ),
         ]
 
@@ -179,7 +196,7 @@ class KeyPaths:
     async def _rekey_init(self, ctx: ActionContext) -> Response:
         kinds = {"pgp": ctx.data["pgp_keys"], "age": ctx.data["age_recipients"]}
         if all(kinds.values()):
-            raise InvalidArgument("give OpenPGP keys or age recipients, not both", field="age_recipients")
+            raise InvalidArgument("use OpenPGP keys or age recipients, not both", field="age_recipients")
         kind, keys = next(((kind, keys) for kind, keys in kinds.items() if keys), ("", ()))
         shares, threshold = split_counts(ctx.data["secret_shares"] or len(keys), ctx.data["secret_threshold"])
         recipients = checked(kind, keys, shares) if kind else None
@@ -281,7 +298,9 @@ class KeyPaths:
 
     async def _set_policy(self, ctx: ActionContext) -> Response:
         if ctx.data["enabled"] is False:
-            raise InvalidArgument("enabled is always true: a key is never used past its bound", field="enabled")
+            raise InvalidArgument(
+                "enabled must be true: automatic rotation by number of encryptions cannot be disabled", field="enabled"
+            )
         names = {"interval": "interval_s", "max_operations": "max_encryptions"}
         given = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
         changes = {names.get(name, name): value for name, value in given.items()}
@@ -290,7 +309,7 @@ class KeyPaths:
         key_policy.store(transaction, msgspec.structs.replace(policy, **changes))
         outcome = await self._consensus.propose(transaction.batch(), timeout_s=reliable_commit.ATTEMPT_TIMEOUT_S)
         if not isinstance(outcome, Applied):
-            raise Conflict("the policy was changed by someone else at the same time: look at it and try again")
+            raise Conflict("the rotation settings were changed concurrently: read them and retry")
         return await self._key_status(ctx)
 
     # --- who leads

@@ -29,22 +29,28 @@ class LeadershipPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """What the core mounts beside `sys/`."""
         read = Operation.READ
-        leader = act(self._leader, "Read who leads.", guard=Guard.NOTHING, on_leader=False)
-        step_down = act(self._step_down, "Hand leadership on.")
-        host = act(self._host, "Read what is known of it.", on_leader=False)
+        leader = act(self._leader, "Read which node is the leader.", guard=Guard.NOTHING, on_leader=False)
+        step_down = act(self._step_down, "Transfer leadership to another node.")
+        host = act(self._host, "Read information about this node's host.", on_leader=False)
         return [
-            sys_mount("leader", "Who leads.", PathSpec("", {read: leader}, "The leader, as this node knows it.")),
+            sys_mount(
+                "leader", "The cluster's leader.", PathSpec("", {read: leader}, "The leader, as this node knows it.")
+            ),
             sys_mount(
                 "ha-status",
                 "The members that the leader knows.",
-                PathSpec("", {read: act(self._members, "List them.")}, "The members."),
+                PathSpec(
+                    "",
+                    {read: act(self._members, "List the members and their high availability status.")},
+                    "The members' high availability status.",
+                ),
             ),
             sys_mount(
                 "step-down",
-                "Has another node lead.",
-                PathSpec("", {Operation.UPDATE: step_down}, "The leader's office.", sudo=True),
+                "Makes the leader step down.",
+                PathSpec("", {Operation.UPDATE: step_down}, "Leadership transfer.", sudo=True),
             ),
-            sys_mount("host-info", "The machine.", PathSpec("", {read: host}, "This node's machine.", sudo=True)),
+            sys_mount("host-info", "Host information.", PathSpec("", {read: host}, "This node's host.", sudo=True)),
         ]
 
     async def _leader(self, ctx: ActionContext) -> Response:

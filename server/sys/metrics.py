@@ -56,31 +56,36 @@ class ObservingPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """What the core mounts beside `sys/`."""
         read, update, delete = Operation.READ, Operation.UPDATE, Operation.DELETE
-        form = {"format": Text("prometheus for its text format, else JSON.", choices=("prometheus", "json"))}
-        metrics = act(self._read_metrics, "Read them.", form, on_leader=False, alone=True)
-        level = {"level": Text("trace, debug, info, warn or error.", required=True, choices=tuple(_LEVELS))}
-        every = {
-            read: act(self._read_loggers, "Read how much each logs.", on_leader=False),
-            update: act(
-                self._set_loggers, "Have all log as much, until the node starts again.", level, on_leader=False
-            ),
-            delete: act(self._reset_loggers, "Have all log what the configuration says.", on_leader=False),
+        form = {
+            "format": Text(
+                "The response format: prometheus for the Prometheus text format, otherwise JSON.",
+                choices=("prometheus", "json"),
+            )
         }
-        captures = {"name": "Its name, such as holdfast.core."}
-        calls = act(self._read_calls, "Read them.", on_leader=False, alone=True)
-        state = act(self._read_config, "Read it, without what is secret.", on_leader=False)
+        metrics = act(self._read_metrics, "Read this node's metrics.", form, on_leader=False, alone=True)
+        level = {
+            "level": Text("The log level: trace, debug, info, warn or error.", required=True, choices=tuple(_LEVELS))
+        }
+        every = {
+            read: act(self._read_loggers, "Read the log levels.", on_leader=False),
+            update: act(self._set_loggers, "Set the log level until the node restarts.", level, on_leader=False),
+            delete: act(self._reset_loggers, "Reset the log level to the configured one.", on_leader=False),
+        }
+        captures = {"name": "The logger's name, such as holdfast.core."}
+        calls = act(self._read_calls, "Read the in-flight requests.", on_leader=False, alone=True)
+        state = act(self._read_config, "Read this node's configuration, without secrets.", on_leader=False)
         return [
-            sys_mount("metrics", "What this node measures.", PathSpec("", {read: metrics}, "This node's metrics.")),
+            sys_mount("metrics", "Telemetry.", PathSpec("", {read: metrics}, "This node's metrics.")),
             sys_mount(
                 "in-flight-req",
-                "What this node is serving.",
-                PathSpec("", {read: calls}, "The calls under way, without their paths.", sudo=True),
+                "In-flight requests.",
+                PathSpec("", {read: calls}, "This node's in-flight requests, without their paths.", sudo=True),
             ),
             sys_mount(
                 "loggers",
-                "How much this node logs.",
+                "This node's log levels.",
                 PathSpec("", every, "All loggers of this node."),
-                PathSpec("{name}", every, "One logger of this node, and those below it.", captures=captures),
+                PathSpec("{name}", every, "One logger of this node, and its child loggers.", captures=captures),
             ),
             sys_mount(
                 "config/state",

@@ -33,10 +33,12 @@ PARAMETERS_MAX = 16
 NAME_CHARS_MAX = 64
 
 _ADD = {
-    "type": Text("Its type, such as transit."),
+    "type": Text("The provider's type, such as transit."),
     "priority": Integer("The provider with the lowest number is tried first.", default=0),
     "parameters": Object(
-        "Where it is and which key it uses.", values=Text("A value.", bytes_max=65_536), count_max=PARAMETERS_MAX
+        "The provider's settings, such as its address and key name.",
+        values=Text("The value of a setting.", bytes_max=65_536),
+        count_max=PARAMETERS_MAX,
     ),
 }
 
@@ -66,19 +68,21 @@ class SealProviderPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """What the core mounts beside `sys/`."""
         name = {"name": "The name of the provider."}
-        look = act(self._list, "List them, and how each member finds them.", on_leader=False)
-        test = act(self._test, "Have this node try it now.", on_leader=False)
+        look = act(self._list, "List the auto-unseal providers and their health on each member.", on_leader=False)
+        test = act(self._test, "Test the auto-unseal provider from this node.", on_leader=False)
         one = {
-            Operation.UPDATE: act(self._add, "Add it.", _ADD),
-            Operation.DELETE: act(self._remove, "Remove it."),
+            Operation.UPDATE: act(self._add, "Add an auto-unseal provider.", _ADD),
+            Operation.DELETE: act(self._remove, "Remove an auto-unseal provider."),
         }
         return [
             sys_mount(
                 "seal-provider",
-                "The providers that open a node without shares.",
-                PathSpec("", {Operation.READ: look}, "The unseal providers.", sudo=True),
-                PathSpec("{name}", one, "An unseal provider.", captures=name, sudo=True),
-                PathSpec("{name}/test", {Operation.READ: test}, "Whether it works.", captures=name, sudo=True),
+                "Auto-unseal providers, which unseal a node without key shares.",
+                PathSpec("", {Operation.READ: look}, "The auto-unseal providers.", sudo=True),
+                PathSpec("{name}", one, "An auto-unseal provider.", captures=name, sudo=True),
+                PathSpec(
+                    "{name}/test", {Operation.READ: test}, "Tests an auto-unseal provider.", captures=name, sudo=True
+                ),
             )
         ]
 
@@ -120,7 +124,7 @@ class SealProviderPaths:
             except HoldfastError as problem:
                 statuses, error = (), problem.message
             except MALFORMED:
-                statuses, error = (), "its answer has an unknown form"
+                statuses, error = (), "cannot decode the member's response"
         shown = [provider_health(status, message=True) for status in statuses]
         return {"node_id": node_id, "providers": shown, "error": error}
 

@@ -25,28 +25,32 @@ REACH_TIMEOUT_S = 3.0
 
 _JOIN = {
     "node_id": Text("The id of the node, which is the common name of its certificate.", required=True),
-    "cluster_address": Text("Where other nodes reach it, host:port.", required=True),
-    "api_address": Text("Where clients reach it, host:port.", required=True),
-    "non_voter": Boolean("Whether it only follows, and never votes.", default=False),
-    "force": Boolean("Whether to add it although nothing answers at its cluster address.", default=False),
+    "cluster_address": Text("The address at which other nodes reach the node, host:port.", required=True),
+    "api_address": Text("The address at which clients reach the node, host:port.", required=True),
+    "non_voter": Boolean("Whether the node joins as a non-voter.", default=False),
+    "force": Boolean("Add the node even if its cluster address is unreachable.", default=False),
 }
 _SERVER = {"server_id": Text("The id of the node.", required=True)}
 _REMOVE = _SERVER | {
-    "force": Boolean("Whether to remove it although no write is answered until others have caught up.", default=False)
+    "force": Boolean("Remove the node even if writes will block until other members have caught up.", default=False)
 }
 
 _DURATION_S_MAX = 10 * 365 * 86_400
 _AUTOPILOT = {
-    "cleanup_dead_servers": Boolean("Whether dead members are removed."),
+    "cleanup_dead_servers": Boolean("Whether autopilot removes dead members."),
     "dead_server_last_contact_threshold": Duration(
-        "How long a member must be silent to be dead.", exact=True, maximum=_DURATION_S_MAX
+        "How long a member must be out of contact to count as dead.", exact=True, maximum=_DURATION_S_MAX
     ),
-    "min_quorum": Integer("How many voters must be left when dead members are removed.", maximum=2**53),
+    "min_quorum": Integer(
+        "The minimum number of voters that must remain when dead members are removed.", maximum=2**53
+    ),
     "server_stabilization_time": Duration(
-        "How long a new member must be healthy before it votes.", exact=True, maximum=_DURATION_S_MAX
+        "How long a new member must be healthy before it becomes a voter.", exact=True, maximum=_DURATION_S_MAX
     ),
-    "last_contact_threshold": Duration("How long a healthy member may be silent.", exact=True, maximum=_DURATION_S_MAX),
-    "max_trailing_logs": Integer("How many log entries a healthy member may be behind.", maximum=2**53),
+    "last_contact_threshold": Duration(
+        "How long a member may be out of contact and still count as healthy.", exact=True, maximum=_DURATION_S_MAX
+    ),
+    "max_trailing_logs": Integer("How many log entries a member may lag and still count as healthy.", maximum=2**53),
 }
 
 
@@ -83,26 +87,51 @@ class RaftPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """What the core mounts beside `sys/`."""
         read, update = Operation.READ, Operation.UPDATE
-        change = act(self._set_autopilot, "Change what autopilot may do.", _AUTOPILOT)
+        change = act(self._set_autopilot, "Change the autopilot configuration.", _AUTOPILOT)
         return [
             sys_mount(
                 "storage/raft",
                 "The members of the cluster.",
-                PathSpec("configuration", {read: act(self._list, "List them.")}, "The members.", sudo=True),
-                PathSpec("join", {update: act(self._join, "Add a member.", _JOIN)}, "A new member.", sudo=True),
-                PathSpec("remove-peer", {update: act(self._remove, "Remove it.", _REMOVE)}, "An old one.", sudo=True),
-                PathSpec("promote", {update: act(self._promote, "Let it vote.", _SERVER)}, "One to vote.", sudo=True),
-                PathSpec("demote", {update: act(self._demote, "Take its vote.", _SERVER)}, "One to follow.", sudo=True),
+                PathSpec(
+                    "configuration",
+                    {read: act(self._list, "List the Raft members.")},
+                    "The Raft configuration.",
+                    sudo=True,
+                ),
+                PathSpec(
+                    "join",
+                    {update: act(self._join, "Add a member.", _JOIN)},
+                    "Adds a member to the cluster.",
+                    sudo=True,
+                ),
+                PathSpec(
+                    "remove-peer",
+                    {update: act(self._remove, "Remove a member.", _REMOVE)},
+                    "Removes a member from the cluster.",
+                    sudo=True,
+                ),
+                PathSpec(
+                    "promote",
+                    {update: act(self._promote, "Promote a non-voter to a voter.", _SERVER)},
+                    "Promotes a non-voter.",
+                    sudo=True,
+                ),
+                PathSpec(
+                    "demote",
+                    {update: act(self._demote, "Demote a voter to a non-voter.", _SERVER)},
+                    "Demotes a voter.",
+                    sudo=True,
+                ),
                 PathSpec(
                     "autopilot/state",
-                    {read: act(self._autopilot_state, "Read it.")},
+                    {read: act(self._autopilot_state, "Read the autopilot state.")},
                     "The members' health, as the leader sees it.",
                     sudo=True,
                 ),
                 PathSpec(
                     "autopilot/configuration",
-                    {read: act(self._autopilot_config, "Read it."), update: change},
-                    "What the leader may do about its members' health.",
+                    {read: act(self._autopilot_config, "Read the autopilot configuration."), update: change},
+                    "The autopilot configuration.",
                     sudo=True,
                 ),
             )
@@ -179,7 +208,7 @@ class RaftPaths:
             if value is not None
         }
         if not change:
-            raise InvalidArgument("say what to change in the configuration", field="configuration")
+            raise InvalidArgument("no autopilot setting was given: send at least one", field="configuration")
         config = await self._seat.set_autopilot(
             lambda config: msgspec.structs.replace(config, **change), timeout_s=ctx.timeout_s
         )
@@ -194,8 +223,9 @@ async def _check_reached(address: str) -> None:
             _, writer = await asyncio.open_connection(host, port)
     except (OSError, UnicodeError) as error:  # TimeoutError is an OSError; UnicodeError: no host can have this name
         raise FailedPrecondition(
-            f"the leader finds nothing that answers at {address}, so the node was not added: start it first, and see "
-            "that this is its cluster address and that no firewall is in between. To add it all the same, use force"
+            f"the leader cannot connect to {address}, so the node was not added: start the node first, and"
+            " check that this is its cluster address and that no firewall blocks it. To add the node anyway,"
+            " use force"
         ) from error
     writer.close()
 

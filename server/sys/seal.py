@@ -44,28 +44,29 @@ def next_step(
     did not work when they were last tried, with what was wrong."""
     if part == "removed":
         return (
-            "This node was removed from the cluster. Stop it and destroy its data folder; the machine can join again"
-            " under a node id that was never used."
+            "This node was removed from the cluster. Stop it and delete its data folder; the machine can join"
+            " again under a node id that was never used."
         )
     if part == "joining":
         return (
-            "No cluster has let this node in yet. At a member: `holdfast operator raft join"
+            "This node has not joined a cluster yet. At a member, run `holdfast operator raft join"
             f" {status.node_id} CLUSTER_ADDRESS API_ADDRESS`."
         )
     if not status.leader_id or status.quorum_contact_age_s > CONTACT_LOST_S:
         return (
-            "This node has no contact with a majority. Start the nodes that are down, sealed or not, and see what keeps"
-            " them apart: `holdfast operator diagnose`." + (" Unseal it after that." if status.sealed else "")
+            "This node has no contact with a majority. Start the nodes that are down, sealed or not, and"
+            " check their connections with `holdfast operator diagnose`."
+            + (" Unseal it after that." if status.sealed else "")
         )
     if not status.initialized:
-        return "Make the cluster's keys, once: `holdfast operator init`."
+        return "Initialize the cluster, once: `holdfast operator init`."
     if status.sealed:
         return _unseal(status, on_quorum_return)
     if unhealthy:
         names = ", ".join(f"{name} ({health})" for name, health in unhealthy)
         return (
-            f"Unseal providers that would not open this node now: {names}. See `holdfast operator seal-provider list`"
-            " before they are needed; shares unseal in any case."
+            f"Unhealthy auto-unseal providers: {names}. Check `holdfast operator seal-provider list` before"
+            " they are needed; key shares still unseal the node."
         )
     return ""
 
@@ -77,24 +78,24 @@ def _unseal(status: SealStatus, on_quorum_return: str) -> str:
     )
     by_hand = f"`holdfast operator unseal`, {shares}; with -cluster once for all nodes"
     if status.progress:
-        return f"An unsealing is under way. Give it {shares}: `holdfast operator unseal`."
+        return f"Unsealing is in progress and needs {shares}: `holdfast operator unseal`."
     if status.last_seal_reason == OPERATOR_SEALED:
-        return f"An operator sealed this node, and people unseal it: {by_hand}."
+        return f"An operator sealed this node, so it must be unsealed manually: {by_hand}."
     if on_quorum_return == "auto":
-        return f"The node tries its unseal providers by itself. If it stays sealed: {by_hand}."
+        return f"The node is trying its auto-unseal providers. If it stays sealed: {by_hand}."
     if on_quorum_return == "peers":
-        return f"The node asks an unsealed member by itself. If it stays sealed: {by_hand}."
+        return f"The node is requesting the key from an unsealed member. If it stays sealed: {by_hand}."
     return f"Unseal it: {by_hand}."
 
 
 _INIT = {
-    "secret_shares": Integer("How many shares the root key is split into; 5 when not given.", default=0),
-    "secret_threshold": Integer("How many of them open a node; 3 when not given.", default=0),
+    "secret_shares": Integer("The number of key shares to generate. Default: 5.", default=0),
+    "secret_threshold": Integer("The number of key shares needed to unseal a node. Default: 3.", default=0),
 }
 _UNSEAL = {
     "key": dataclasses.replace(SHARE, required=False),
-    "reset": Boolean("Whether to forget the shares given so far.", default=False),
-    "cluster": Boolean("Whether the shares are for all members, this one included.", default=False),
+    "reset": Boolean("Discard the key shares submitted so far.", default=False),
+    "cluster": Boolean("Unseal all members with these key shares, not only this node.", default=False),
 }
 
 
@@ -136,19 +137,23 @@ class SealPaths:
         """What the core mounts beside `sys/`."""
         read, update, of_all = Operation.READ, Operation.UPDATE, Guard.NOTHING
         init = {
-            read: act(self._initialized, "Read whether there are any.", guard=of_all, on_leader=False),
-            update: act(self._init, "Make them, once.", _INIT, guard=of_all),
+            read: act(self._initialized, "Read whether the cluster is initialized.", guard=of_all, on_leader=False),
+            update: act(
+                self._init, "Initialize the cluster and return the key shares and the root token.", _INIT, guard=of_all
+            ),
         }
-        status = act(self._status, "Read it.", guard=of_all, on_leader=False)
-        unseal = act(self._unseal, "Give a share.", _UNSEAL, guard=of_all, on_leader=False)
-        seal = act(self._do_seal, "Drop its keys.", on_leader=False, alone=True)
-        health = act(self._read_health, "Read it.", guard=of_all, on_leader=False)
+        status = act(self._status, "Read this node's seal status.", guard=of_all, on_leader=False)
+        unseal = act(self._unseal, "Submit an unseal key share.", _UNSEAL, guard=of_all, on_leader=False)
+        seal = act(self._do_seal, "Seal this node, which drops its keys from memory.", on_leader=False, alone=True)
+        health = act(self._read_health, "Read this node's health.", guard=of_all, on_leader=False)
         return [
-            sys_mount("init", "The keys of a new cluster.", PathSpec("", init, "The cluster's keys.")),
-            sys_mount("seal-status", "Whether this node is open.", PathSpec("", {read: status}, "This node's seal.")),
-            sys_mount("unseal", "Opens this node with shares.", PathSpec("", {update: unseal}, "This node's seal.")),
-            sys_mount("seal", "Closes this node.", PathSpec("", {update: seal}, "This node's seal.", sudo=True)),
-            sys_mount("health", "What this node can do.", PathSpec("", {read: health}, "This node's health.")),
+            sys_mount("init", "Initializes a new cluster.", PathSpec("", init, "The cluster's initialization.")),
+            sys_mount("seal-status", "This node's seal status.", PathSpec("", {read: status}, "This node's seal.")),
+            sys_mount(
+                "unseal", "Unseals this node with key shares.", PathSpec("", {update: unseal}, "This node's seal.")
+            ),
+            sys_mount("seal", "Seals this node.", PathSpec("", {update: seal}, "This node's seal.", sudo=True)),
+            sys_mount("health", "The health check.", PathSpec("", {read: health}, "This node's health.")),
         ]
 
     async def _initialized(self, ctx: ActionContext) -> Response:
@@ -168,7 +173,7 @@ class SealPaths:
         if ctx.data["reset"]:
             self._seal.reset_unseal()
         elif not share:
-            raise InvalidArgument("key must be one of the lines that init or rekey printed", field="key")
+            raise InvalidArgument("key must be one of the key shares that init or rekey printed", field="key")
         elif not ctx.data["cluster"]:
             await self._seal.unseal(share)
         elif await self._seal.unseal_for_cluster(share):

@@ -25,12 +25,12 @@ SCHEDULE = "default"
 
 _RESTORE = {
     "sha256": Text(
-        "The SHA-256 of the file, in hexadecimal digits.",
+        "The SHA-256 of the snapshot file, in hexadecimal.",
         required=True,
         pattern="[0-9a-f]{64}",
         rule="64 hexadecimal digits",
     ),
-    "holder": Text("The node that has taken the file in.", required=True),
+    "holder": Text("The id of the node that received the snapshot file.", required=True),
 }
 
 
@@ -44,46 +44,58 @@ class SnapshotPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """What the core mounts beside `sys/`."""
         read, update = Operation.READ, Operation.UPDATE
-        name = {"name": f'"{SCHEDULE}": there is one.'}
+        name = {"name": f'The schedule\'s name, which is always "{SCHEDULE}".'}
         may_save = read, SNAPSHOT_PATH
-        status = act(self._status, "Read what it has saved.", allowed_as=may_save)
+        status = act(self._status, "Read the status of the scheduled snapshots.", allowed_as=may_save)
         return [
             sys_mount(
                 "storage/raft/snapshot",
-                "The state of the cluster as a file.",
+                "Snapshots of the cluster's state.",
                 PathSpec(
                     "",
                     {
-                        read: act(self._save, "Save it, as a stream.", on_leader=False),
-                        update: act(self._restore, "Restore it.", _RESTORE),
+                        read: act(self._save, "Download a snapshot as a stream.", on_leader=False),
+                        update: act(self._restore, "Restore a snapshot.", _RESTORE),
                     },
-                    "A file that a node has.",
+                    "A snapshot file that was uploaded to a node.",
                     sudo=True,
                 ),
             ),
             sys_mount(
                 "storage/raft/snapshot-force",
-                "The state of another cluster, or of one with other keys.",
-                PathSpec("", {update: act(self._force, "Restore it.", _RESTORE)}, "A file that a node has.", sudo=True),
+                "Restores a snapshot of another cluster, or one with other keys.",
+                PathSpec(
+                    "",
+                    {update: act(self._force, "Restore a snapshot.", _RESTORE)},
+                    "A snapshot file that was uploaded to a node.",
+                    sudo=True,
+                ),
             ),
             sys_mount(
                 "storage/raft/snapshot-auto",
-                "Snapshots that the leader saves by itself.",
-                PathSpec("config", {Operation.LIST: act(self._schedules, "List them.")}, "The schedules.", sudo=True),
+                "Scheduled snapshots, which the leader saves.",
+                PathSpec(
+                    "config",
+                    {Operation.LIST: act(self._schedules, "List the snapshot schedules.")},
+                    "The snapshot schedules.",
+                    sudo=True,
+                ),
                 PathSpec(
                     "config/{name}",
-                    {read: act(self._config, "Read it.")},
-                    "A schedule, as it stands in the leader's node.yaml.",
+                    {read: act(self._config, "Read the snapshot schedule.")},
+                    "A snapshot schedule, as configured in the leader's node.yaml.",
                     captures=name,
                     sudo=True,
                 ),
-                PathSpec("status/{name}", {read: status}, "What came of a schedule.", captures=name, sudo=True),
+                PathSpec(
+                    "status/{name}", {read: status}, "The status of a snapshot schedule.", captures=name, sudo=True
+                ),
             ),
         ]
 
     async def _save(self, ctx: ActionContext) -> Response:
         del ctx
-        raise Unimplemented("a snapshot is a stream: save it by `holdfast operator raft snapshot save FILE`")
+        raise Unimplemented("a snapshot is a stream: save it with `holdfast operator raft snapshot save FILE`")
 
     async def _restore(self, ctx: ActionContext, *, force: bool = False) -> Response:
         sha256 = bytes.fromhex(ctx.data["sha256"])
@@ -122,7 +134,7 @@ class SnapshotPaths:
 
     def _found(self, ctx: ActionContext) -> SnapshotSchedule:
         if self._schedule is None:
-            raise FailedPrecondition("the leader saves no snapshots by itself: see `snapshots` in its node.yaml")
+            raise FailedPrecondition("the leader has no snapshot schedule: set `snapshots` in its node.yaml")
         if ctx.fields["name"] != SCHEDULE:
-            raise NotFound(f"there is one schedule, {SCHEDULE}")
+            raise NotFound(f"the only schedule is {SCHEDULE}")
         return self._schedule

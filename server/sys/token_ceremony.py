@@ -16,25 +16,25 @@ from holdfast.gateways.common.limits import SHARE_CHARS_MAX
 from holdfast.server.sys.key_answers import root_answer
 
 SHARE = Text(
-    "One of the lines that init or rekey printed.",
+    "A key share, as printed by init or rekey.",
     required=True,
     secret=True,
     bytes_max=SHARE_CHARS_MAX,
     pattern="[ -~]+",
-    rule="one of the lines that init or rekey printed",
+    rule="a key share, as printed by init or rekey",
 )
 NONCE = Text(
-    "The one that the status shows.",
+    "The operation's nonce, as shown in its status.",
     required=True,
     bytes_max=64,
     pattern="[0-9A-Za-z]+",
-    rule="the one that the status shows",
+    rule="the nonce shown in the status",
 )
 GIVEN = {"key": SHARE, "nonce": NONCE}
 """What every ceremony is given its shares with."""
 
 _BEGIN = {
-    "otp": Text("The one-time pad that the token is encoded with; made and answered when not given.", secret=True),
+    "otp": Text("The one-time pad to encode the token with. If omitted, one is generated and returned.", secret=True),
     "pgp_key": Text("An OpenPGP key to encrypt the token to.", bytes_max=KEY_CHARS_MAX),
 }
 
@@ -50,14 +50,14 @@ class TokenCeremony:
         """about: a sentence about the token. under: what the paths begin with."""
         shares = Guard.SHARES
         attempt = {
-            Operation.READ: act(self._status, "Read how far it has come.", guard=shares),
-            Operation.UPDATE: act(self._begin, "Begin one.", _BEGIN, guard=shares),
-            Operation.DELETE: act(self._cancel, "Give it up.", guard=shares),
+            Operation.READ: act(self._status, "Read the progress of the token generation.", guard=shares),
+            Operation.UPDATE: act(self._begin, "Start generating a token.", _BEGIN, guard=shares),
+            Operation.DELETE: act(self._cancel, "Cancel the token generation.", guard=shares),
         }
-        give = act(self._give, "Give a share.", GIVEN, guard=shares)
+        give = act(self._give, "Submit a key share.", GIVEN, guard=shares)
         return [
             PathSpec(f"{under}attempt", attempt, about),
-            PathSpec(f"{under}update", {Operation.UPDATE: give}, "The shares that allow it."),
+            PathSpec(f"{under}update", {Operation.UPDATE: give}, "Authorizes the token generation with key shares."),
         ]
 
     async def _begin(self, ctx: ActionContext) -> Response:

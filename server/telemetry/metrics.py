@@ -32,8 +32,8 @@ LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.
 class CallMeter(Collector):
     """Calls by method and outcome, and how long they took. Used by one thread, the event loop's."""
 
-    _counted = "holdfast_requests", "Calls answered, by method and outcome."
-    _timed = "holdfast_request_seconds", "Time from a call's arrival to its answer."
+    _counted = "holdfast_requests", "Completed requests, by method and outcome."
+    _timed = "holdfast_request_seconds", "Time from a request's arrival to its response."
     _labels: Sequence[str] = ("method",)
 
     def __init__(self) -> None:
@@ -114,7 +114,7 @@ class Metrics:
         self.loop_stalled = self._counter("event_loop_stalls", "Times the event loop was more than 0.25 s late.")
         self.audit_failure = self._counter(
             "audit_failures",
-            "Entries that an audit device did not take, by device and what went wrong.",
+            "Entries that an audit device failed to record, by device and cause.",
             "device",
             "error",
         )
@@ -130,39 +130,39 @@ class Metrics:
         )
         self.root_key_handover = self._counter(
             "root_key_handovers",
-            "Requests for the root key that this node answered, by what they were for and outcome.",
+            "Requests for the root key that this node handled, by purpose and outcome.",
             "why",
             "outcome",
         )
         self.watch_disk = self._gauge(
             "disk_room_bytes",
-            "What is free above the reserve on the fullest of this node's disks; below 0, nothing more is stored.",
+            "Free space above the reserve on this node's fullest disk; below 0, writes are rejected.",
         ).set_function
 
     def _count_refusals(self) -> None:
         self.rate_limit_refused = self._counter(
             "rate_limit_refusals",
-            "Requests that a rate limit refused, by the quota's name and the id of its namespace.",
+            "Requests that a rate limit quota rejected, by quota name and namespace id.",
             "quota",
             "namespace",
         )
         self.lease_quota_refused = self._counter(
             "lease_quota_refusals",
-            "Leases that a lease quota refused, by the quota's name and the id of its namespace.",
+            "Leases that a lease count quota rejected, by quota name and namespace id.",
             "quota",
             "namespace",
         )
         self.network_rule_refused = self._counter(
             "network_rule_refusals",
-            "Requests that a network rule refused (enforced) or would have (staged; open: break-glass), by the rule's"
-            " name and the id of its namespace.",
+            "Requests that a network rule rejected (enforced) or would have rejected (staged, or open for"
+            " break-glass), by rule name and namespace id.",
             "rule",
             "namespace",
             "mode",
         )
         self.watch_break_glass = self._gauge(
             "break_glass_until_timestamp_seconds",
-            "Until when network rules refuse nothing, in Unix time; 0 while they hold.",
+            "Unix time until which break-glass suspends the network rules; 0 while they are enforced.",
         ).set_function
 
     def _measure_snapshots(self) -> None:
@@ -170,11 +170,11 @@ class Metrics:
             "snapshot_last_success_timestamp_seconds",
             "When this node last saved a scheduled snapshot, in Unix time; 0 before the first.",
         )
-        self._snapshot_index = self._gauge("snapshot_last_index", "The Raft index of that snapshot.")
-        self._snapshot_bytes = self._gauge("snapshot_last_size_bytes", "The size of that snapshot.")
+        self._snapshot_index = self._gauge("snapshot_last_index", "The Raft index of the last scheduled snapshot.")
+        self._snapshot_bytes = self._gauge("snapshot_last_size_bytes", "The size of the last scheduled snapshot.")
         self._snapshot_seconds = self._gauge(
             "snapshot_last_duration_seconds",
-            "How long that snapshot took, from the copy to its verification in its place.",
+            "The duration of the last scheduled snapshot, including its verification at the target.",
         )
         self.scheduled_snapshot_failed = self._counter(
             "snapshot_failures", "Scheduled snapshots that this node could not save."
@@ -182,22 +182,22 @@ class Metrics:
 
     def _measure_leader_work(self) -> None:
         self.leader_work_failed = self._counter(
-            "leader_work_failures", "Steps of the leader's own work that failed and are tried again, by work.", "work"
+            "leader_work_failures", "Steps of the leader's background jobs that failed and are retried, by job.", "work"
         )
         self.lease_revoked = self._counter(
-            "lease_revocations", "Leases that this node, as leader, took back or tried to, by outcome.", "outcome"
+            "lease_revocations", "Lease revocations that this node attempted as leader, by outcome.", "outcome"
         )
         self._lease_overdue = self._gauge(
             "lease_revocation_overdue_seconds",
-            "On the leader: for how long the lease that waits longest was to be taken back; 0 when none waits.",
+            "On the leader: how long the oldest expired lease has been waiting for revocation; 0 if none is waiting.",
         )
         self._leases_waiting = self._gauge(
             "lease_revocations_waiting",
-            "On the leader: leases that have ended and are not taken back yet, as counted within the last 15 s.",
+            "On the leader: expired leases that are not revoked yet, as counted within the last 15 s.",
         )
         self._leases_irrevocable = self._gauge(
             "leases_irrevocable",
-            "On the leader: leases that could not be taken back, up to 1000; see sys/leases/count?type=irrevocable.",
+            "On the leader: irrevocable leases, up to 1000; see sys/leases/count?type=irrevocable.",
         )
 
     def _counter(self, name: str, text: str, *labels: str) -> Callable[..., None]:
@@ -277,19 +277,23 @@ class _StateCollector:
             ("applied_index", "The index up to which the log is applied.", consensus.applied_index),
             (
                 "state_compared_index",
-                "The latest index whose state a majority has too.",
+                "The latest log index at which this node's state matched that of a majority.",
                 consensus.state_compared_index,
             ),
-            ("state_scrubbed_index", "The index of the state last read again.", consensus.state_scrubbed_index),
+            (
+                "state_scrubbed_index",
+                "The log index of the state that the last scrub verified.",
+                consensus.state_scrubbed_index,
+            ),
             ("state_differing", "Members whose state differs from this leader's.", len(consensus.state_differing)),
             ("leader_known", "1 when a leader is known.", bool(consensus.leader_id)),
             ("quorum_contact_age_seconds", "Time since contact with a quorum.", consensus.quorum_contact_age_s),
-            ("initialized", "1 when the cluster has its keys.", state.initialized),
-            ("sealed", "1 when this node holds no keys.", state.sealed),
+            ("initialized", "1 when the cluster is initialized.", state.initialized),
+            ("sealed", "1 when this node is sealed.", state.sealed),
             ("peers", "Members of the cluster, this node included.", len(consensus.peers)),
             ("sessions", "Peers that this node has a session with.", sessions),
-            ("requests_in_flight", "Calls being served.", state.in_flight),
-            ("watches", "Watches of secrets that are open.", state.watches),
+            ("requests_in_flight", "Requests in flight.", state.in_flight),
+            ("watches", "Open watches of secrets.", state.watches),
         ]
         for name, text, number in gauges:
             yield GaugeMetricFamily(f"holdfast_{name}", text, value=float(number))

@@ -80,7 +80,7 @@ def test_members_and_what_join_means(running: Running, typed: Typed) -> None:
     assert "join-token create" in refused.err
     assert "holdfast operator raft join NODE vault-2:8201 vault-2:8200" in refused.err
     nobody = "holdfast operator raft join node-9 127.0.0.1:1 127.0.0.1:2"
-    assert "nothing that answers at 127.0.0.1:1" in typed(nobody, code=2).err
+    assert "cannot connect to 127.0.0.1:1" in typed(nobody, code=2).err
     assert "node-9" not in typed("holdfast operator raft list-peers").out
     typed(f"{nobody} -force")
     eventually(

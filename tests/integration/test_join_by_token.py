@@ -28,7 +28,7 @@ def holdfast(served: Running, *arguments: str) -> Ended:
 @pytest.fixture(scope="module")
 def signing(served: Running) -> Running:
     early = holdfast(served, "operator", "raft", "join-token", "create")
-    assert (early.code, "its CA's key was not imported" in early.err) == (2, True)
+    assert (early.code, "the CA key was not imported" in early.err) == (2, True)
     made = pki.create_ca(served.cluster.directory / "other-ca", "other")
     wrong = holdfast(served, "operator", "pki", "import-ca", f"-cert={made.cert_file}", f"-key={made.key_file}")
     assert (wrong.code, "not among those that the nodes trust" in wrong.err) == (2, True)
@@ -113,11 +113,11 @@ def test_a_certificate_in_a_members_name_or_for_its_host_is_never_issued(signing
     machine = Machine(signing, "node-9", tmp_path)
     machine.node.cluster_port = signing.cluster.nodes[0].cluster_port
     refused = machine.join(token)
-    assert (refused.code, "cluster_address is a member's already" in refused.err) == (1, True)
+    assert (refused.code, "cluster_address is already used by a member" in refused.err) == (1, True)
     bound = Machine(signing, "node-9", tmp_path).join(create(signing, "-node-id=node-8"))
     assert (bound.code, "is for node node-8 alone" in bound.err) == (1, True)
     elsewhere = Machine(signing, "node-9", tmp_path).join(create(signing, "-host=10.9.9.9"))
-    assert (elsewhere.code, "allows no certificate for 127.0.0.1" in elsewhere.err) == (1, True)
+    assert (elsewhere.code, "does not allow a certificate for 127.0.0.1" in elsewhere.err) == (1, True)
 
 
 def test_an_expired_a_revoked_and_a_mangled_token_are_refused_by_name(signing: Running, tmp_path: Path) -> None:
@@ -126,16 +126,16 @@ def test_an_expired_a_revoked_and_a_mangled_token_are_refused_by_name(signing: R
     end = datetime.fromisoformat(made["data"]["expire_time"])
     eventually(lambda: datetime.now(UTC) > end + timedelta(seconds=1), "it has expired")
     expired = machine.join(made["data"]["join_token"])
-    assert (expired.code, "expired at" in expired.err, "make a new one" in expired.err) == (1, True, True)
+    assert (expired.code, "expired at" in expired.err, "create a new one" in expired.err) == (1, True, True)
     made = holdfast(signing, "operator raft join-token create -format=json").json["data"]
     assert holdfast(signing, "operator", "raft", "join-token", "revoke", made["id"][:16]).code == 0
     revoked = machine.join(made["join_token"])
-    assert (revoked.code, "knows no such join token" in revoked.err) == (1, True)
+    assert (revoked.code, "unknown join token" in revoked.err) == (1, True)
     token = create(signing)
     mistyped = token[:30] + ("A" if token[30] != "A" else "B") + token[31:]
     for mangled in (token[:-5], mistyped, "hfj1.", token.replace("hfj1.", "hfj1.!")):
         refused = machine.join(mangled)
-        assert (refused.code, "mangled" in refused.err) == (1, True), mangled
+        assert (refused.code, "damaged" in refused.err) == (1, True), mangled
     assert "no join token" in machine.join("s.abcdef").err
     assert not list(machine.node.directory.glob("*"))
 
@@ -145,10 +145,10 @@ def test_another_ca_in_the_middle_gets_nothing(signing: Running, tmp_path: Path)
     with running_cluster(1) as other:
         trap = JoinToken(genuine.fingerprint, (other.cluster.nodes[0].api_address,), genuine.secret)
         caught = Machine(signing, "node-9", tmp_path).join(join_token.encode(trap))
-    assert (caught.code, "is not of the cluster that made the join token" in caught.err) == (1, True)
+    assert (caught.code, "does not belong to the cluster that created the join token" in caught.err) == (1, True)
     wrong = JoinToken(bytes(32), genuine.addresses, genuine.secret)
     refused = Machine(signing, "node-9", tmp_path).join(join_token.encode(wrong))
-    assert (refused.code, "Nothing was sent to it" in refused.err) == (1, True)
+    assert (refused.code, "Nothing was sent" in refused.err) == (1, True)
     # The genuine token was not spent by any of this, and a dead address is passed over.
     dead = f"127.0.0.1:{free_ports(1)[0]}"
     joined = Machine(signing, "node-6", tmp_path).join(

@@ -117,7 +117,7 @@ def test_two_of_five_survive_and_the_cluster_goes_on_from_the_better_one(served:
         assert "recovered from a lost quorum without this node" in node.log_tail()
         node.start()
         assert node.wait(60) == 1
-        assert "join it as a new one" in node.log_tail()
+        assert "join it as a new node" in node.log_tail()
 
     # The survivor comes back empty under its name, the machines in place of the lost ones under new names.
     shutil.rmtree(behind.data_dir)

@@ -59,7 +59,7 @@ def test_the_hash_of_a_leaked_token_is_found_however_it_is_piped(holdfast: Comma
 
 def test_a_node_is_added_by_addresses_as_people_write_them(holdfast: Command) -> None:
     refused = holdfast("operator raft join node-9 https://127.0.0.1:1/ https://127.0.0.1:2/", code=2)
-    assert "nothing that answers at 127.0.0.1:1," in refused.err
+    assert "cannot connect to 127.0.0.1:1," in refused.err
 
 
 def test_a_path_without_a_secret_leads_to_those_that_are_there(holdfast: Command) -> None:

@@ -16,7 +16,7 @@ GIB = 2**30
 
 def test_a_folder_of_this_user_passes_and_one_that_others_see_warns(tmp_path: Path) -> None:
     folder = tmp_path / "data"
-    assert "will be made" in data_folder.check_folder(folder).detail
+    assert "will be created" in data_folder.check_folder(folder).detail
     folder.mkdir(mode=0o700)
     assert data_folder.check_folder(folder).result == "pass"
     folder.chmod(0o755)

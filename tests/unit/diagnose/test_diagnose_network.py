@@ -87,7 +87,7 @@ def test_a_look_does_not_take_the_place_of_a_running_nodes_session(certs: Certs)
 def test_nobody_at_the_address_fails(certs: Certs) -> None:
     finding = look(certs, closed_port())
     assert "refused" in finding.detail.lower()
-    assert "nothing to do if it is no member any more" in finding.remedy
+    assert "no action needed if the node is no longer a member" in finding.remedy
 
 
 @contextmanager
@@ -135,9 +135,9 @@ def test_ports_that_are_free_taken_or_unexpectedly_free() -> None:
     ("answer", "result", "word"),
     [
         (Answer(initialized=True, sealed=False, leader_id="node-2"), "pass", "node-2 leads"),
-        (Answer(initialized=True, sealed=False), "warn", "no leader"),
+        (Answer(initialized=True, sealed=False), "warn", "no known leader"),
         (Answer(initialized=True, sealed=True), "warn", "sealed"),
-        (Answer(), "warn", "no keys yet"),
+        (Answer(), "warn", "not initialized"),
         (Answer(problem="it is away"), "warn", "it is away"),
         (Answer(initialized=True, sealed=False, leader_id="x", providers=("kms (timeout)",)), "warn", "kms"),
     ],

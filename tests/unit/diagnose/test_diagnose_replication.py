@@ -15,10 +15,10 @@ FOLLOWS = {"mode": "secondary", "trouble": "", "whole": True, "activity": "follo
     ("change", "result", "says"),
     [
         ({}, "pass", "3 entries"),
-        ({"connection_status": "disconnected"}, "warn", "does not report"),
-        ({"lag_ms": None}, "warn", "no whole copy"),
+        ({"connection_status": "disconnected"}, "warn", "is not reporting"),
+        ({"lag_ms": None}, "warn", "no complete copy"),
         ({"lag_ms": 90_000}, "warn", "90.0 s"),
-        ({"canary_ms": 90_000}, "warn", "no write has arrived there for 90 s"),
+        ({"canary_ms": 90_000}, "warn", "no write has reached the secondary for 90 s"),
     ],
 )
 def test_a_primary_warns_of_secondaries_that_would_lose_much(change: dict, result: str, says: str) -> None:

@@ -196,7 +196,9 @@ def test_a_file_that_is_no_certificate_is_named(node_files: Path) -> None:
 
 def test_a_key_that_anyone_can_read_is_refused(node_files: Path) -> None:
     (node_files / "certs" / "node-1.key").chmod(0o644)
-    with pytest.raises(ConfigError, match=r"api\.tls\.key_file: anyone on this machine can use it \(mode 0644\)"):
+    with pytest.raises(
+        ConfigError, match=r"api\.tls\.key_file: every user on this machine can access the key \(mode 0644\)"
+    ):
         preflight(node_files)
 
 
@@ -271,7 +273,7 @@ def test_without_a_seal_section_a_node_seals_after_fifteen_seconds_and_waits_for
         ({"quorum_loss_grace": True}, "seal.quorum_loss_grace"),
         ({"quorum_loss_grace": None}, "seal.quorum_loss_grace"),
         ({"on_quorum_return": "auto"}, "seal.on_quorum_return: auto needs this node's credentials"),
-        ({"provider_check_interval": "0s"}, "seal.provider_check_interval: from 1s to 1h"),
+        ({"provider_check_interval": "0s"}, "seal.provider_check_interval: must be from 1s to 1h"),
         ({"provider_check_interval": "soon"}, "seal.provider_check_interval"),
         ({"providers": {"kms": {"type": "gcp"}}}, "must be one of transit, awskms, "),
         ({"providers": {"kms": {"profile": "p"}}}, "type: missing"),
@@ -367,8 +369,8 @@ def test_the_tail_of_the_log_is_configured_and_5000_without_it() -> None:
 @pytest.mark.parametrize(
     ("section", "field"),
     [
-        ({"election_timeout": 0.2}, "raft.election_timeout: from 0.3s to 10s"),
-        ({"election_timeout": "11s"}, "raft.election_timeout: from 0.3s to 10s"),
+        ({"election_timeout": 0.2}, "raft.election_timeout: must be from 0.3s to 10s"),
+        ({"election_timeout": "11s"}, "raft.election_timeout: must be from 0.3s to 10s"),
         ({"election_timeout": "soon"}, "raft.election_timeout"),
         ({"election_timeout": "6s"}, "raise seal.quorum_loss_grace to 18s"),
         ({"log_tail": 99}, "raft.log_tail"),

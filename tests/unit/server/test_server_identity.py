@@ -12,7 +12,7 @@ from holdfast.server.config import ConfigError
 def test_a_data_folder_keeps_whether_its_cluster_is_thrown_away(tmp_path: Path, *, made_as: bool) -> None:
     identity.claim(tmp_path, node_id="node-1", cluster_name="c", throwaway=made_as)
     identity.claim(tmp_path, node_id="node-1", cluster_name="c", throwaway=made_as)
-    with pytest.raises(ConfigError, match=r"chaos\.throwaway says otherwise"):
+    with pytest.raises(ConfigError, match=r"contradicts chaos\.throwaway"):
         identity.claim(tmp_path, node_id="node-1", cluster_name="c", throwaway=not made_as)
     found = identity.read(tmp_path)
     assert found is not None

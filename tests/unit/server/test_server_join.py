@@ -126,22 +126,22 @@ async def test_two_tokens_do_not_give_two_certificates_in_one_name(joins: Joins)
 @pytest.mark.parametrize(
     ("options", "changes", "error", "said"),
     [
-        ({}, {"secret": "00" * 32}, PermissionDenied, "knows no such join token"),
+        ({}, {"secret": "00" * 32}, PermissionDenied, "unknown join token"),
         ({}, {"secret": "xyz"}, InvalidArgument, "64 hexadecimal digits"),
         ({}, {"node_id": "node-1"}, FailedPrecondition, "node-1 is a member"),
-        ({}, {"node_id": "ca"}, InvalidArgument, "no node id"),
-        ({}, {"node_id": "Node 4"}, InvalidArgument, "no node id"),
-        ({"node_id": "node-7"}, {}, PermissionDenied, "for node node-7 alone"),
-        ({"hosts": ["10.0.0.4"]}, {}, PermissionDenied, "no certificate for n4.example.org"),
+        ({}, {"node_id": "ca"}, InvalidArgument, "not a valid node id"),
+        ({}, {"node_id": "Node 4"}, InvalidArgument, "not a valid node id"),
+        ({"node_id": "node-7"}, {}, PermissionDenied, "only valid for node node-7"),
+        ({"hosts": ["10.0.0.4"]}, {}, PermissionDenied, "not allow a certificate for n4.example.org"),
         ({}, {"cluster_address": "n1.example.org:9999"}, FailedPrecondition, "the host or the id of a member"),
         ({}, {"cluster_address": "N1.Example.ORG:9999"}, FailedPrecondition, "the host or the id of a member"),
         ({}, {"cluster_address": "[::ffff:10.0.0.9]:9999"}, FailedPrecondition, "the host or the id of a member"),
         ({}, {"cluster_address": "Node-1:9999"}, FailedPrecondition, "the host or the id of a member"),
         ({}, {"node_id": "db"}, FailedPrecondition, "db is the host of a member"),
-        ({}, {"api_address": "n1.example.org:8200"}, FailedPrecondition, "a member's already"),
-        ({}, {"api_address": "0.0.0.0:8200"}, InvalidArgument, "cannot be dialled"),
+        ({}, {"api_address": "n1.example.org:8200"}, FailedPrecondition, "already used by a member"),
+        ({}, {"api_address": "0.0.0.0:8200"}, InvalidArgument, "not an address that other machines"),
         ({}, {"api_address": "here"}, InvalidArgument, "api_address"),
-        ({}, {"certificate_request": "AAAA"}, InvalidArgument, "does not parse"),
+        ({}, {"certificate_request": "AAAA"}, InvalidArgument, "cannot parse"),
         ({}, {"certificate_request": csr(ec.generate_private_key(ec.SECP384R1()))}, InvalidArgument, "P-256"),
     ],
 )  # fmt: skip
@@ -164,7 +164,7 @@ async def test_an_expired_token_says_so_and_is_forgotten_after_a_day(joins: Join
         await redeem(node, token)
     node.time += 25 * 3600
     await create(node)
-    with pytest.raises(PermissionDenied, match="knows no such"):
+    with pytest.raises(PermissionDenied, match="unknown join token"):
         await redeem(node, token)
 
 
@@ -268,7 +268,7 @@ def test_a_token_is_one_printable_line_and_no_changed_character_passes(token: Jo
     assert join_token.decode(f"  {line}\n") == token
     at = data.draw(st.integers(len(join_token.PREFIX), len(line) - 2))
     other = data.draw(st.sampled_from("ABCabc-_").filter(lambda c: c != line[at]))
-    with pytest.raises(InvalidArgument, match="mangled"):
+    with pytest.raises(InvalidArgument, match="damaged"):
         join_token.decode(line[:at] + other + line[at + 1 :])
     with pytest.raises(InvalidArgument):
         join_token.decode(line[: data.draw(st.integers(0, len(line) - 2))])
@@ -291,7 +291,7 @@ def test_failed_attempts_are_bounded_by_address_and_together() -> None:
 
     for _ in range(FAILURES_PER_ADDRESS):
         fail("10.0.0.1")
-    with pytest.raises(Overloaded, match="wait a minute"):
+    with pytest.raises(Overloaded, match="retry in a minute"):
         attempts.begin("10.0.0.1")
     for number in range(FAILURES_TOGETHER - FAILURES_PER_ADDRESS):
         fail(f"10.1.0.{number}")
@@ -303,7 +303,7 @@ def test_failed_attempts_are_bounded_by_address_and_together() -> None:
         attempts.end("10.0.0.1", failed=False)
     for _ in range(UNDER_WAY_MAX):
         attempts.begin("10.0.0.1")
-    with pytest.raises(Overloaded, match="at this moment"):
+    with pytest.raises(Overloaded, match="at the moment"):
         attempts.begin("10.0.0.1")
 
 
@@ -314,7 +314,7 @@ def test_a_machine_with_files_of_an_earlier_node_asks_nobody(tmp_path: Path) -> 
     with pytest.raises(HoldfastError, match=r"node\.yaml exists"):
         client.join(token, wanted, say=lambda _text: None)
     wanted.config_file.unlink()
-    with pytest.raises(HoldfastError, match="nothing that speaks TLS answers"):
+    with pytest.raises(HoldfastError, match="no TLS server responds"):
         client.join(token, wanted, say=lambda _text: None)
     assert not list(tmp_path.glob("*.key"))
 

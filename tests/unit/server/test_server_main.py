@@ -44,13 +44,13 @@ def test_every_help_has_an_example(command: tuple[str, ...]) -> None:
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ((), "Name the configuration"),
+        ((), "A configuration file is required"),
         (("--config", "/nonexistent/node.yaml"), "/nonexistent/node.yaml: cannot be read"),
         (("-config=/nonexistent/vault.hcl",), "/nonexistent/vault.hcl: cannot be read"),
         (("certs", "issue", "/nonexistent", "node-1", "-days=0"), "'--days'"),
         (("--frobnicate",), "No such option"),
         (("frobnicate",), "No such command"),
-        (("--check-config", "dev"), "do not go with 'dev'"),
+        (("--check-config", "dev"), "cannot be used with 'dev'"),
     ],
 )
 def test_what_is_wrong_is_said_on_stderr_with_exit_code_1(arguments: tuple[str, ...], expected: str) -> None:
@@ -66,14 +66,14 @@ def test_a_development_node_says_that_its_port_is_taken() -> None:
         port = taken.getsockname()[1]
         result = started("dev", "--port", str(port))
     assert result.returncode == 1
-    assert result.stderr.startswith(f"holdfastd: port {port} is taken; ")
+    assert result.stderr.startswith(f"holdfastd: port {port} is in use; ")
 
 
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ((), "Say -dev"),
-        (("-dev", "-dev-listen-address=nowhere"), "the address to listen on: 'nowhere' has no port"),
+        ((), "Use -dev"),
+        (("-dev", "-dev-listen-address=nowhere"), "invalid listen address: 'nowhere' has no port"),
         (("-config=/nonexistent/node.yaml",), "/nonexistent/node.yaml: cannot be read"),
     ],
 )

@@ -43,7 +43,7 @@ def test_without_permission_auto_goes_on_and_on_refuses() -> None:
         f"{drop}from holdfast.server.config import ConfigError\n"
         "try:\n  lock_memory('on')\nexcept ConfigError as error:\n  print(error)"
     )
-    assert "memory_lock: the limit of locked memory" in refused
+    assert "memory_lock: locked memory is limited" in refused
 
 
 def test_whether_there_is_swap_is_known() -> None:

@@ -27,7 +27,7 @@ def test_who_serves_gets_nothing() -> None:
 @pytest.mark.parametrize(
     ("facts", "words"),
     [
-        ({"part": "removed", "sealed": True}, "destroy its data folder"),
+        ({"part": "removed", "sealed": True}, "delete its data folder"),
         ({"part": "joining", "initialized": False, "leader_id": ""}, "operator raft join node-1"),
         ({"leader_id": ""}, "no contact with a majority"),
         ({"quorum_contact_age_s": 30.0, "sealed": True}, "Unseal it after that"),
@@ -35,9 +35,9 @@ def test_who_serves_gets_nothing() -> None:
         ({"sealed": True}, "3 of 5 shares"),
         ({"sealed": True, "progress": 1, "nonce": "n"}, "2 more shares"),
         ({"sealed": True, "progress": 2, "nonce": "n"}, "1 more share:"),
-        ({"sealed": True, "last_seal_reason": OPERATOR_SEALED, "on_quorum_return": "auto"}, "people unseal it"),
-        ({"sealed": True, "on_quorum_return": "auto"}, "providers by itself"),
-        ({"sealed": True, "on_quorum_return": "peers"}, "member by itself"),
+        ({"sealed": True, "last_seal_reason": OPERATOR_SEALED, "on_quorum_return": "auto"}, "unsealed manually"),
+        ({"sealed": True, "on_quorum_return": "auto"}, "trying its auto-unseal providers"),
+        ({"sealed": True, "on_quorum_return": "peers"}, "from an unsealed member"),
         ({"unhealthy": [("kms", "timeout")]}, "kms (timeout)"),
     ],
 )

@@ -196,7 +196,7 @@ def test_a_folder_that_others_can_write_in_is_refused(tmp_path: Path) -> None:
 
 def test_an_expired_ca_issues_nothing(tmp_path: Path) -> None:
     create_ca(tmp_path / "old", "demo", now=datetime.now(UTC) - timedelta(days=4000))
-    with pytest.raises(FailedPrecondition, match="ended"):
+    with pytest.raises(FailedPrecondition, match="expired"):
         issue_node(tmp_path / "old", "node-1")
 
 
@@ -220,9 +220,9 @@ def test_a_renewed_certificate_is_for_the_same_key_and_names_and_later(tmp_path:
 def test_only_a_nodes_certificate_is_renewed(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     create_ca(tmp_path, "test")
-    with pytest.raises(FailedPrecondition, match="no node's certificate"):
+    with pytest.raises(FailedPrecondition, match="not a node certificate"):
         renew_node(tmp_path, "node-1")
     issue_node(tmp_path, "node-2")
     (tmp_path / "node-2.crt").rename(tmp_path / "node-1.crt")
-    with pytest.raises(FailedPrecondition, match="not the certificate of node-1"):
+    with pytest.raises(FailedPrecondition, match=r"not a certificate .* for node-1"):
         renew_node(tmp_path, "node-1")

@@ -25,12 +25,12 @@ def test_an_engine_is_loaded_from_its_class_or_as_it_is(attribute: str) -> None:
         ("support.other_engines:a b", 'write "module:attribute"'),
         ("support.no_such_module:Engine", "cannot be imported (ModuleNotFoundError"),
         ("support.other_engines:NoSuch", "the module has no 'NoSuch'"),
-        ("support.other_engines:NOTHING", "gives no engine"),
-        ("support.other_engines:fails", "gives no engine (RuntimeError: no licence)"),
+        ("support.other_engines:NOTHING", "cannot create the engine"),
+        ("support.other_engines:fails", "cannot create the engine (RuntimeError: no licence)"),
         ("support.other_engines:Malformed", "two captures have one name"),
-        ("support.other_engines:Untyped", "each member of an operation is declared with a Field"),
+        ("support.other_engines:Untyped", "each parameter of an operation must be declared with a Field"),
         ("support.other_engines:Shouting", "a type is 1 to 64 lower-case letters"),
-        ("support.other_engines:AnotherKv", "its type 'kv' is the type of an engine that this build brings"),
+        ("support.other_engines:AnotherKv", "the type 'kv' is already used by a built-in engine"),
     ],
 )
 def test_an_entry_that_gives_no_engine_is_refused_by_its_number(name: str, message: str) -> None:
@@ -41,7 +41,7 @@ def test_an_entry_that_gives_no_engine_is_refused_by_its_number(name: str, messa
 
 
 def test_a_type_is_given_once_and_the_number_of_entries_has_a_bound() -> None:
-    with pytest.raises(ConfigError, match=r"is the type of that of 'support.other_engines:notes'"):
+    with pytest.raises(ConfigError, match=r"is already used by the plug-in 'support.other_engines:notes'"):
         load(["support.other_engines:notes", "support.other_engines:NotesEngine"])
     with pytest.raises(ConfigError, match="at most"):
         load(["x:y"] * (PLUGINS_MAX + 1))

@@ -99,7 +99,7 @@ def test_a_report_that_is_not_as_it_was_written_is_refused(damage: str, tmp_path
 def test_nothing_changes_when_a_member_answers_or_nobody_agrees(tmp_path: Path) -> None:
     folder = stopped(tmp_path / "4", "node-4", 5)
     before = data_folders.inspect(folder)
-    with pytest.raises(FailedPrecondition, match=r"answers at the address of node-2 \(127.0.0.2:1\)"):
+    with pytest.raises(FailedPrecondition, match=r"accepts connections at the address of node-2 \(127.0.0.2:1\)"):
         apply([folder], [], answering="127.0.0.2:1")
     with pytest.raises(FailedPrecondition, match="no"):
         apply([folder], [], agree=False)
@@ -156,7 +156,7 @@ def test_a_restore_whose_file_is_nowhere_can_be_given_up_with_all_that_follows(t
     sha256 = hashlib.sha256(b"lost").digest()
     folder = str(with_restore(stopped(tmp_path / "4", "node-4", 5), sha256))
     refused = recover("apply", "--data-dir", folder, "--confirm", "production")
-    assert (refused.code, "nowhere any more, see --give-up-restore" in refused.err) == (1, True)
+    assert (refused.code, "lost, see --give-up-restore" in refused.err) == (1, True)
     unasked = recover("apply", "--data-dir", folder, "--give-up-restore")
     assert unasked.code == 1
     assert "Given up for good: the restore at index 7" in unasked.err
@@ -211,9 +211,9 @@ def test_a_data_folder_is_one_nodes_and_stays_so(tmp_path: Path) -> None:
 def test_a_node_that_was_given_up_does_not_start_again_and_says_how_to_go_on(tmp_path: Path) -> None:
     folder = stopped(tmp_path / "4", "node-4", 1)
     identity.leave_behind(folder, b"\x01" * 8)
-    with pytest.raises(ConfigError, match="join it as a new one"):
+    with pytest.raises(ConfigError, match="join it as a new node"):
         identity.claim(folder, node_id="node-4", cluster_name="production")
-    with pytest.raises(FailedPrecondition, match="given up in an earlier recovery"):
+    with pytest.raises(FailedPrecondition, match="removed by an earlier recovery"):
         data_folders.inspect(folder)
 
 

@@ -292,7 +292,7 @@ async def test_a_follower_takes_writes_and_orders_to_the_leader_and_reads_by_its
         listed = await follower.call(follower.raft.ListPeers, raft_pb2.ListPeersRequest())
         assert [p.node_id for p in listed.peers] == ["node-1"]
         peer = raft_pb2.Peer(node_id="node-3", cluster_address="127.0.0.1:1", api_address="127.0.0.1:2")
-        with pytest.raises(Refused, match=r"nothing that answers at 127\.0\.0\.1:1") as caught:
+        with pytest.raises(Refused, match=r"cannot connect to 127\.0\.0\.1:1") as caught:
             await follower.call(follower.raft.Join, raft_pb2.JoinRequest(peer=peer))
         assert caught.value.reason == "FAILED_PRECONDITION"
         assert "node-3" not in leader.consensus.members, "nothing was added"

@@ -1,4 +1,4 @@
-"""Scheduled snapshots: which are kept, what a place must give back, and what of node.yaml is refused."""
+"""Scheduled snapshots: which are kept, what a place must returned different data, and what of node.yaml is refused."""
 
 import base64
 import hashlib
@@ -96,7 +96,7 @@ def test_what_is_stored_is_listed_and_removed_and_unknown_clients_are_left_alone
 def test_what_a_place_does_not_give_back_as_it_was_is_not_kept(target: Target, tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.write_bytes(b"content")
-    with pytest.raises(Unavailable, match="give back"):
+    with pytest.raises(Unavailable, match="returned different data"):
         target.store(file, "holdfast-8a7f0011-20261124T120000Z-1.hfsnap", bytes(32))
     assert target.stored(CLUSTER) == []
 

@@ -130,7 +130,7 @@ async def test_who_may_begin_a_rekey_may_give_it_up_and_who_may_save_snapshots_m
         token = ((await node.core.handle(request)).auth or {})["client_token"]
         await ask(node, "update", "rekey/init", {"secret_shares": 1}, token=token)
         assert (await ask(node, "delete", "rekey/init", token=token))["started"] is False
-        with pytest.raises(FailedPrecondition, match="saves no snapshots by itself"):
+        with pytest.raises(FailedPrecondition, match="has no snapshot schedule"):
             await ask(node, "read", "storage/raft/snapshot-auto/status/default", token=token)
         for operation, path in (("read", "storage/raft/snapshot-auto/config/default"), ("update", "rotate")):
             with pytest.raises(PermissionDenied):

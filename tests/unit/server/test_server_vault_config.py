@@ -93,7 +93,7 @@ def test_everything_that_is_not_taken_is_named_at_once_with_what_to_write_instea
     ("before", "after", "told"),
     [
         ('storage "raft"', 'storage "consul"', 'write storage "raft"'),
-        ('seal "awskms"', 'seal "ocikms"', "the seals are"),
+        ('seal "awskms"', 'seal "ocikms"', "the supported seals are"),
         ("https://vault-1.example:8200", "http://vault-1.example:8200", "https://HOST:PORT"),
         ('    leader_tls_servername   = "vault-3"\n', "", "leader_tls_servername"),
         ('  tls_key_file  = "/opt/vault/tls/key.pem"\n', "", "listener.tls_key_file: missing"),
