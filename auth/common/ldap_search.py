@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 import msgspec
 
 from holdfast.auth.common import ldap_account
+from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.common.gotemplate.limits import Budget
+from holdfast.common.gotemplate.render import Template
 from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.helpers.ldap import Place, open_connection
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -69,6 +72,8 @@ class Directory(Place, frozen=True, kw_only=True):
         super().check()
         if not self.userdn and not self.upndomain:
             raise InvalidArgument("userdn is missing: say below which entry people are", field="userdn")
+        _render("userfilter", self.userfilter, {"UserAttr": self.userattr, "Username": "user"})
+        _render("groupfilter", self.groupfilter, {"UserDN": "cn=user", "Username": "user"})
 
 
 class Person(msgspec.Struct, frozen=True):
@@ -210,19 +215,24 @@ def _search(connection: Any, base: str, search_filter: str, scope: Any, attribut
     ]
 
 
+def _user_attribute(directory: Directory) -> str:
+    return "userPrincipalName" if directory.upndomain else directory.userattr
+
+
 def _user_filters(directory: Directory) -> list[tuple[str, str]]:
-    """List the filters that find a user, in order, each with the suffix that the user name gets."""
-    attribute = "userPrincipalName" if directory.upndomain else directory.userattr
-    template = re.sub(r"\{\{\s*\.UserAttr\s*\}\}", attribute, directory.userfilter or USERS)
-    filters = [(template, f"@{directory.upndomain}" if directory.upndomain else "")]
+    """List the filter templates that find a user, in order, each with the suffix that the user name gets."""
+    filters = [(directory.userfilter or USERS, f"@{directory.upndomain}" if directory.upndomain else "")]
     if directory.upndomain and not directory.searches and not directory.userfilter:
         filters.append((f"({_SAM}={{{{.Username}}}})", ""))  # Active Directory also binds SAMACCOUNTNAME@DOMAIN
     return filters
 
 
 def _name_patterns(directory: Directory) -> list[tuple[str, re.Pattern[str]]]:
+    data = {"UserAttr": _user_attribute(directory), "Username": "{{.Username}}"}  # marks where the name appears
     return [
-        one for template, suffix in _user_filters(directory) for one in ldap_account.name_patterns(template, suffix)
+        pattern
+        for template, suffix in _user_filters(directory)
+        for pattern in ldap_account.name_patterns(_render("userfilter", template, data), suffix)
     ]
 
 
@@ -231,7 +241,7 @@ def _find(ldap3: Any, connection: Any, directory: Directory, name: str) -> _Entr
     names = (attribute for attribute, _ in _name_patterns(directory))
     attributes = sorted({directory.alias_attribute, *names, *ldap_account.STATE_ATTRIBUTES})
     for template, suffix in _user_filters(directory):
-        search_filter = _filled(ldap3, template, Username=name + suffix)
+        search_filter = _filled(ldap3, template, UserAttr=_user_attribute(directory), Username=name + suffix)
         if entries := _search(connection, directory.userdn, search_filter, ldap3.SUBTREE, attributes):
             return entries[0] if len(entries) == 1 else None
     return None
@@ -304,11 +314,20 @@ def _groups(ldap3: Any, connection: Any, directory: Directory, usernames: Sequen
     return tuple(names)
 
 
-def _filled(ldap3: Any, template: str, **facts: str) -> str:
-    """A filter for somebody, whose name stays a name in it."""
-    for name, value in facts.items():
-        template = template.replace(f"{{{{.{name}}}}}", ldap3.utils.conv.escape_filter_chars(value))
-    return template
+def _filled(ldap3: Any, template: str, **values: str) -> str:
+    """Render a filter. The template sees only escaped values, so a user name cannot add filter syntax."""
+    escaped = {name: ldap3.utils.conv.escape_filter_chars(value) for name, value in values.items()}
+    return _render("groupfilter" if "UserDN" in values else "userfilter", template, escaped)
+
+
+def _render(parameter: str, template: str, data: Mapping[str, str]) -> str:
+    try:
+        return Template(template, {}, strict=True).render(data, Budget.proportional(template, data))
+    except TemplateError as error:
+        fields = " and ".join(f".{name}" for name in data)
+        raise InvalidArgument(
+            f"{parameter} is not a valid template: {error.message} (available fields: {fields})", field=parameter
+        ) from None
 
 
 def _in_dn(ldap3: Any, name: str) -> str:

@@ -25,15 +25,16 @@ from holdfast.client.agent.login import Login
 from holdfast.client.agent.program import Child, carry_out
 from holdfast.client.agent.secrets import Secrets
 from holdfast.client.agent.settings import AgentSettings, Rendered, Sink
-from holdfast.client.agent.template.functions import Function
-from holdfast.client.agent.template.lexer import TemplateError
-from holdfast.client.agent.template.render import Template
+from holdfast.client.agent.templates import parse_template
 from holdfast.client.config import ClientConfig
 from holdfast.client.foreground import ignored
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT
 from holdfast.client.sync import Client
 from holdfast.common.clock import elapsed_s
+from holdfast.common.gotemplate.functions import Function
+from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.common.gotemplate.render import Template
 from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
@@ -112,7 +113,7 @@ class Agent:
         name = one.destination or one.variable
         try:
             source = one.contents or Path(one.source).read_bytes().decode("utf-8-sig")
-            return Template(source, more, strict=one.strict, left=one.left, right=one.right)
+            return parse_template(source, more, strict=one.strict, left=one.left, right=one.right)
         except TemplateError as error:
             raise LocalError(f"the template for {name}: {error}.", field="template") from None
         except (OSError, ValueError):

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
-from holdfast.client.agent.template.lexer import TemplateError
 from holdfast.client.cache_watch_plan import WATCHED_MAX
 from holdfast.client.renewal import PASSING, RENEW_AT
 from holdfast.client.results import KvEventKind, LogicalResponse
+from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.proto.errors import (
     HoldfastError,
     NotFound,

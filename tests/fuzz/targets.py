@@ -12,10 +12,10 @@ from fuzz.fuzzer import Shape, Target
 
 from holdfast.auth.aws import signed_message
 from holdfast.client import policy_format
-from holdfast.client.agent.template.lexer import TemplateError
-from holdfast.client.agent.template.render import Template
+from holdfast.client.agent.templates import parse_template
 from holdfast.cluster.peer import frames as peer_frames
 from holdfast.common import durations, hcl, json_codec
+from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.core.audit.hashing import UNAUTHENTICATED, Hasher
 from holdfast.core.identity.oidc import claims
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -212,7 +212,7 @@ TARGETS = (
     ),
     Target(
         "go-template",
-        _text(lambda text: Template(text, {})),
+        _text(lambda text: parse_template(text, {})),
         (TemplateError,),
         (
             (
@@ -240,6 +240,9 @@ TARGETS = (
             Shape(b"", b"{{"),
             Shape(b"{{", b"(", b"1", b")", b"}}"),
             Shape(b"{{1", b"|sha256", b"}}"),
+            Shape(b'{{printf "%', b"9", b's" 1}}'),
+            Shape(b'{{printf "', b"%99999s", b'"', b" 1", b"}}"),
+            Shape(b'{{$a := "ab"}}{{range 999999999}}{{$a = print $a $a}}', b" ", b"{{end}}"),
         ),
     ),
     Target(

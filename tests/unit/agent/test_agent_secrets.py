@@ -11,9 +11,9 @@ import pytest
 from holdfast.client.agent.agent import Agent
 from holdfast.client.agent.secrets import RETRY_S, Secrets
 from holdfast.client.agent.settings import read
-from holdfast.client.agent.template.lexer import TemplateError
 from holdfast.client.config import ClientConfig
 from holdfast.client.results import LogicalResponse
+from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.proto.errors import HoldfastError, NotFound, OutcomeUnknown, Overloaded, PermissionDenied, Unavailable
 
 

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.client.agent.template.lexer import TemplateError
-from holdfast.client.agent.template.render import Template
+from holdfast.client.agent.templates import parse_template
+from holdfast.common.gotemplate.lexer import TemplateError
 
 SECRET = {
     "Data": {
@@ -19,7 +19,7 @@ SECRET = {
 
 def rendered(source: str, **how: Any) -> str:
     more = {"secret": lambda path, *_: SECRET if path == "secret/data/db" else None, "env": os.environ.get}
-    return Template(source, more, **how).render()
+    return parse_template(source, more, **how).render()
 
 
 WITH = '{{ with secret "secret/data/db" }}'
@@ -88,7 +88,7 @@ def test_other_marks_may_stand_around_actions() -> None:
 )
 def test_what_cannot_be_is_refused_before_anything_is_read(source: str, words: str) -> None:
     with pytest.raises(TemplateError, match=words):
-        Template(source, {})
+        parse_template(source, {})
 
 
 @pytest.mark.parametrize(

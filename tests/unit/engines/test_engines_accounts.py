@@ -48,14 +48,14 @@ def test_the_password_of_active_directory_is_in_quotes_and_utf_16() -> None:
 
 def test_no_password_gets_into_a_dn() -> None:
     entries = ldif.parse("dn: cn={{.Password}}\nchangetype: delete", "deletion_ldif")
-    with pytest.raises(InvalidArgument, match=r"may use \.DisplayName"):
+    with pytest.raises(InvalidArgument, match=r"available fields: \.DisplayName"):
         ldif.filled(entries, facts(Password="s3cr3t"), "deletion_ldif")
 
 
 @pytest.mark.parametrize("what", ["random 8", "uuid", ".ExpirationTimeSeconds"])
 def test_a_dn_is_the_same_when_its_entry_is_removed(what: str) -> None:
     entries = ldif.parse(f"dn: cn={{{{.Username}}}}-{{{{{what}}}}}\nchangetype: delete", "deletion_ldif")
-    with pytest.raises(InvalidArgument, match=r"random in a dn|may use"):
+    with pytest.raises(InvalidArgument, match=r"random in a dn|available fields"):
         ldif.filled(entries, facts(Username="ada", ExpirationTimeSeconds="7"), "deletion_ldif")
 
 

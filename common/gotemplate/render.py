@@ -6,9 +6,10 @@ import itertools
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from holdfast.client.agent.template.functions import FUNCTIONS, Function
-from holdfast.client.agent.template.lexer import TemplateError
-from holdfast.client.agent.template.syntax import (
+from holdfast.common.gotemplate.functions import BUILTINS, Function
+from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.common.gotemplate.limits import Budget, Expanding
+from holdfast.common.gotemplate.syntax import (
     Branch,
     Call,
     Expression,
@@ -23,8 +24,8 @@ from holdfast.client.agent.template.syntax import (
     Variable,
     parse,
 )
-from holdfast.client.agent.template.values import member, text, true
-from holdfast.proto.errors import HoldfastError, Unauthenticated
+from holdfast.common.gotemplate.values import member, text, true
+from holdfast.proto.errors import HoldfastError
 
 BYTES_MAX = 16 * 1024 * 1024
 """How long a filled template may be, in characters."""
@@ -38,39 +39,59 @@ class _Left(Exception):
 
 
 class Template:
-    """A template that was parsed. more: functions beside those of `functions.py`, by name. strict: whether a member
-    that is not there is an error. Raises TemplateError."""
+    """A parsed template. The constructor raises TemplateError.
+
+    functions: added to Go's predefined functions, or replacing them.
+    strict: whether a missing map key is an error.
+    left, right: the delimiters of actions, if not "{{" and "}}".
+    propagate: errors of functions that `render` raises unchanged instead of as a TemplateError."""
 
     def __init__(
-        self, source: str, more: Mapping[str, Function], *, strict: bool = False, left: str = "", right: str = ""
+        self,
+        source: str,
+        functions: Mapping[str, Function],
+        *,
+        strict: bool = False,
+        left: str = "",
+        right: str = "",
+        propagate: tuple[type[HoldfastError], ...] = (),
     ) -> None:
-        self._functions = {**FUNCTIONS, **more}
-        self._nodes = parse(source, self._functions.keys(), left, right)
-        self._strict = strict
+        self.functions = {**BUILTINS, **functions}
+        self.nodes = parse(source, self.functions.keys(), left, right)
+        self.strict = strict
+        self.propagate = propagate
 
-    def render(self) -> str:
-        """The text. Raises TemplateError, and what the functions raise."""
-        return _Filling(self._functions, strict=self._strict).text(self._nodes)
+    def render(self, data: object = None, budget: Budget | None = None) -> str:
+        """Return the output, with `data` as the initial value of "." and "$". Raises TemplateError.
+
+        Without a budget only the output is limited, so pass one for every template that comes from a request."""
+        return _Renderer(self, budget).render(data)
 
 
-class _Filling:
-    def __init__(self, functions: Mapping[str, Function], *, strict: bool) -> None:
-        self._functions = functions
-        self._strict = strict
+class _Renderer:
+    def __init__(self, template: Template, budget: Budget | None) -> None:
+        self._template = template
+        self._budget = budget
         self._parts: list[str] = []
         self._size = 0
 
-    def text(self, nodes: Sequence[Node]) -> str:
-        self._run(nodes, {"$": None, ".": None})
+    def render(self, data: object) -> str:
+        self._run(self._template.nodes, {"$": data, ".": data})
         return "".join(self._parts)
+
+    def _charged(self, value: Any) -> Any:
+        if self._budget is not None:
+            self._budget.charge(value)
+        return value
 
     def _run(self, nodes: Sequence[Node], outer: dict[str, Any]) -> None:
         """variables live in the body that declares them; a change of one is seen outside."""
         scope = _Scope(outer)
+        self._charged(None)  # an empty loop body also takes a step
         for node in nodes:
             match node:
                 case Output(written):
-                    self._write(written)
+                    self._write(self._charged(written))
                 case Show(value, name, new):
                     found = self._value(value, scope)
                     if not name:
@@ -117,41 +138,45 @@ class _Filling:
     def _value(self, expression: Expression, scope: _Scope) -> Any:
         match expression:
             case Literal(value):
-                return value
+                return self._charged(value)
             case Variable(name, line):
-                return scope.find(name, line)
+                return self._charged(scope.find(name, line))
             case Fields(of, names, line):
-                value = self._value(of, scope)
+                value = scope.find(of.name, line) if isinstance(of, Variable) else self._value(of, scope)
                 for name in names:
-                    if self._strict and isinstance(value, Mapping) and name not in value:
+                    if self._template.strict and isinstance(value, Mapping) and name not in value:
                         raise TemplateError(f"there is no member {name!r}", line)
-                    value = self._in_line(line, member, value, name)
+                    value = self._charged(self._in_line(line, member, value, name))
                 return value
-            case Call(name, arguments, line):
-                return self._called(name, arguments, scope, line)
-            case Pipe(value, into):
-                last = Literal(self._value(value, scope))
-                return self._called(into.function, (*into.arguments, last), scope, into.line)
+            case Call():
+                return self._call(expression, scope)
+            case Pipe(first, calls):
+                value = self._value(first, scope)
+                for call in calls:
+                    value = self._call(call, scope, value)
+                return value
 
-    def _called(self, name: str, arguments: Sequence[Expression], scope: _Scope, line: int) -> Any:
-        if name in ("and", "or") and arguments:  # what need not be known is not asked
+    def _call(self, call: Call, scope: _Scope, *piped: Any) -> Any:
+        arguments = itertools.chain((self._value(argument, scope) for argument in call.arguments), piped)
+        if call.function in ("and", "or") and (call.arguments or piped):  # these short-circuit
             value = None
-            for argument in arguments:
-                value = self._value(argument, scope)
-                if true(value) is (name == "or"):
+            for value in arguments:
+                if true(value) is (call.function == "or"):
                     break
-            return value
-        values = [self._value(argument, scope) for argument in arguments]
-        return self._in_line(line, self._functions[name], *values, what=name)
+            return self._charged(value)
+        function = self._template.functions[call.function]
+        return self._charged(self._in_line(call.line, function, *arguments, what=call.function))
 
     def _in_line(self, line: int, function: Function, *values: Any, what: str = "") -> Any:
         try:
+            if self._budget is not None and isinstance(function, Expanding):
+                self._budget.require(function.growth(*values))
             return function(*values)
         except TemplateError as error:
             raise error if str(error).startswith("line ") else TemplateError(str(error), line) from None
-        except Unauthenticated:
-            raise  # the agent logs in again
         except HoldfastError as error:
+            if isinstance(error, self._template.propagate):
+                raise
             raise TemplateError(f"{what}: {error.message}", line) from None
         except (TypeError, ValueError, AttributeError, KeyError, IndexError, OverflowError):
             # Not chained: the cause may quote a secret.

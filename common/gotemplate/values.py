@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from holdfast.client.agent.template.lexer import TemplateError
 from holdfast.common import json_codec
+from holdfast.common.gotemplate.lexer import TemplateError
 
 MISSING = "<no value>"
 """What stands in the text for a member that is not there, unless that is an error."""
@@ -70,7 +70,14 @@ _KINDS = {
 }  # fmt: skip
 """What Go calls the kinds of values that a secret may hold; all others are numbers."""
 
-_VERB = re.compile(r"%(?P<flags>[-+# 0]*)(?P<width>\d*)(?:\.(?P<digits>\d+))?(?P<verb>.)", re.DOTALL)
+_VERB = re.compile(r"%(?P<flags>[-+# 0]*+)(?P<width>\d*)(?:\.(?P<digits>\d+))?(?P<verb>.)", re.DOTALL)
+
+
+def padding(form: str) -> int:
+    """Return how many characters the widths and precisions in a format string can add."""
+    return sum(
+        int(verb["width"] or 0) + int(verb["digits"] or 0) * (verb["verb"] in "feg") for verb in _VERB.finditer(form)
+    )
 
 
 def formatted(form: str, values: Sequence[Any]) -> str:
@@ -88,9 +95,10 @@ def formatted(form: str, values: Sequence[Any]) -> str:
         try:
             match verb:
                 case "s" | "v":
-                    return (
-                        shape.replace("0", "", 1) if found["flags"].startswith("0") else shape + digits + "s"
-                    ) % text(value)
+                    padded = (shape + digits + "s") % text(value)
+                    if "0" in found["flags"] and "-" not in found["flags"]:  # Python pads only numbers with zeros
+                        return (f"%{digits}s" % text(value)).rjust(len(padded), "0")
+                    return padded
                 case "q":
                     return (shape + "s") % json_codec.dumps(text(value))
                 case "T":

@@ -1,8 +1,4 @@
-"""The functions of templates that need nothing but their arguments. Names and meanings are those of Go and of
-consul-template. Pure.
-
-A value that comes by "|" is the last argument.
-"""
+"""The agent's templates: Go templates with consul-template's functions. A piped value is the last argument."""
 
 from __future__ import annotations
 
@@ -10,60 +6,37 @@ import base64
 import binascii
 import hashlib
 import hmac
-import html
 import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
-from urllib.parse import quote_plus
 
 import yaml
 
-from holdfast.client.agent.template.lexer import TemplateError
-from holdfast.client.agent.template.values import compare, equal, formatted, text, true
 from holdfast.common import json_codec
-
-Function = Callable[..., Any]
-
-
-def _and(*values: Any) -> Any:
-    return next((value for value in values if not true(value)), values[-1])
-
-
-def _or(*values: Any) -> Any:
-    return next((value for value in values if true(value)), values[-1])
+from holdfast.common.gotemplate.functions import Function
+from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.common.gotemplate.render import Template
+from holdfast.common.gotemplate.values import text
+from holdfast.proto.errors import Unauthenticated
 
 
-def _index(value: Any, *keys: Any) -> Any:
-    for key in keys:
-        if isinstance(value, Mapping):
-            value = value.get(key)
-        elif isinstance(value, Sequence) and isinstance(key, int) and 0 <= key < len(value):
-            value = value[key]
-        else:
-            raise TemplateError("index: there is no such item")
-    return value
+def parse_template(
+    source: str, functions: Mapping[str, Function], *, strict: bool = False, left: str = "", right: str = ""
+) -> Template:
+    """Parse a template that may call FUNCTIONS and `functions`. Raises TemplateError.
 
-
-def _slice(value: Any, first: int = 0, end: int | None = None) -> Any:
-    return value[first:end]
-
-
-def _print(*values: Any) -> str:
-    """A space stands between two values when neither is text."""
-    parts: list[str] = []
-    for place, value in enumerate(values):
-        if place and not isinstance(value, str) and not isinstance(values[place - 1], str):
-            parts.append(" ")
-        parts.append(text(value))
-    return "".join(parts)
+    Rendering propagates Unauthenticated, so that the agent logs in again."""
+    return Template(
+        source, {**FUNCTIONS, **functions}, strict=strict, left=left, right=right, propagate=(Unauthenticated,)
+    )
 
 
 def _decoded(data: str, decode: Callable[[str], bytes]) -> str:
     try:
         return decode(data + "=" * (-len(data) % 4)).decode()
     except (binascii.Error, ValueError):
-        raise TemplateError("this is no base64 of text") from None
+        raise TemplateError("the value is not base64-encoded text") from None
 
 
 def _parsed(name: str, parse: Callable[[Any], Any]) -> Function:
@@ -71,7 +44,7 @@ def _parsed(name: str, parse: Callable[[Any], Any]) -> Function:
         try:
             return parse(value)
         except (ValueError, TypeError, RecursionError, yaml.YAMLError):
-            raise TemplateError(f"{name}: the value does not parse") from None
+            raise TemplateError(f"{name}: the value cannot be parsed") from None
 
     return parse_it
 
@@ -85,7 +58,7 @@ def _boolean(value: str) -> bool:
 
 
 def _json(value: Any, indent: int | None = None) -> str:
-    """Names in order, as Go writes them."""
+    """Encode JSON with sorted keys, as Go does."""
     return json_codec.dumps(_sorted(value), indent=indent)
 
 
@@ -98,12 +71,12 @@ def _sorted(value: Any) -> Any:
 
 
 def _escaped(encoded: str) -> str:
-    """As Go writes JSON unless it is told not to: fit to stand in a web page."""
+    """Escape HTML characters in JSON, as Go does by default."""
     return encoded.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")
 
 
 class _Yaml(yaml.SafeDumper):
-    """Texts are written as by Go's library: between double quotes what would read as something else, lines as lines."""
+    """Writes strings as Go's YAML library does: ambiguous ones in double quotes, multi-line ones as blocks."""
 
 
 def _yaml_text(dumper: yaml.SafeDumper, value: str) -> yaml.ScalarNode:
@@ -127,7 +100,7 @@ def _indent(spaces: int, value: str) -> str:
 
 
 def _loop(*bounds: int) -> Sequence[int]:
-    """Numbers up to, and without, the last one."""
+    """Return the integers up to, but excluding, the last argument."""
     if len(bounds) not in (1, 2) or bounds[-1] - (bounds[0] if len(bounds) == 2 else 0) > 100_000:
         raise TemplateError("loop takes one or two numbers")
     return range(*bounds)
@@ -135,11 +108,11 @@ def _loop(*bounds: int) -> Sequence[int]:
 
 def _arithmetic(operate: Callable[[Any, Any], Any]) -> Function:
     def calculate(second: Any, first: Any) -> Any:
-        """The value that comes by "|" stands first."""
+        """Apply the operator with the piped value as its left operand."""
         try:
             return operate(first, second)
         except (TypeError, ZeroDivisionError):
-            raise TemplateError("these numbers cannot be calculated with") from None
+            raise TemplateError("an operand is not a number, or the divisor is zero") from None
 
     return calculate
 
@@ -152,7 +125,7 @@ def _pattern(pattern: str) -> re.Pattern[str]:
     try:
         return re.compile(pattern)
     except re.error:
-        raise TemplateError("this is no regular expression") from None
+        raise TemplateError("the regular expression is invalid") from None
 
 
 def _replaced(pattern: str, into: str, value: str) -> str:
@@ -160,7 +133,7 @@ def _replaced(pattern: str, into: str, value: str) -> str:
 
 
 def _expanded(found: re.Match[str], into: str) -> str:
-    """`$1` and `${name}` stand for what a group has found."""
+    """Replace `$1` and `${name}` with the text of the matched groups."""
 
     def group(named: re.Match[str]) -> str:
         name = named[1] or named[2]
@@ -181,25 +154,6 @@ def _hashed(name: str) -> Function:
 
 
 FUNCTIONS: Mapping[str, Function] = {
-    # Go's own
-    "and": _and,
-    "or": _or,
-    "not": lambda value: not true(value),
-    "eq": lambda one, *others: any(equal(one, other) for other in others),
-    "ne": lambda one, other: not equal(one, other),
-    "lt": lambda one, other: compare(one, other) < 0,
-    "le": lambda one, other: compare(one, other) <= 0,
-    "gt": lambda one, other: compare(one, other) > 0,
-    "ge": lambda one, other: compare(one, other) >= 0,
-    "len": lambda value: len(value.encode() if isinstance(value, str) else value),
-    "index": _index,
-    "slice": _slice,
-    "print": _print,
-    "println": lambda *values: " ".join(map(text, values)) + "\n",
-    "printf": lambda form, *values: formatted(form, values),
-    "html": lambda value: html.escape(text(value)).replace("&#x27;", "&#39;").replace("&quot;", "&#34;"),
-    "urlquery": lambda value: quote_plus(text(value)),
-    # consul-template's
     "base64Decode": lambda value: _decoded(value, base64.b64decode),
     "base64Encode": lambda value: base64.b64encode(value.encode()).decode(),
     "base64URLDecode": lambda value: _decoded(value, base64.urlsafe_b64decode),
@@ -246,4 +200,3 @@ FUNCTIONS: Mapping[str, Function] = {
     "minimum": _arithmetic(min),
     "maximum": _arithmetic(max),
 }
-"""By name, in the order of the arguments."""

@@ -5,10 +5,11 @@ Functions are looked up here, so that one that is not supported is refused by it
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from holdfast.client.agent.template.lexer import Token, refuse, string_of, tokens
+from holdfast.common.gotemplate.lexer import Token, refuse, string_of, tokens
 
 
 @dataclass(frozen=True)
@@ -46,10 +47,10 @@ class Call:
 
 @dataclass(frozen=True)
 class Pipe:
-    """A call that takes the value of what stands before it as its last argument."""
+    """A pipeline: each call receives the preceding value as its last argument."""
 
     value: Expression
-    into: Call
+    calls: tuple[Call, ...]
 
 
 Expression = Literal | Variable | Fields | Call | Pipe
@@ -166,12 +167,12 @@ class _Reader:
     def _range(self, within: int, loops: int) -> Range:
         names, value = self._declared(most=2)
         self._ends()
-        body, otherwise = self._bodies("range", within, loops + 1)
+        body, otherwise = self._bodies("range", within, loops)
         return Range(value, names, body, otherwise)
 
     def _bodies(self, kind: str, within: int, loops: int) -> tuple[Sequence[Node], Sequence[Node]]:
         line = self._tokens[self._at - 1].line
-        body, ended = self.body(within=within + 1, loops=loops)
+        body, ended = self.body(within=within + 1, loops=loops + (kind == "range"))
         otherwise: Sequence[Node] = ()
         if ended is not None and ended.value == "else":
             self._space()
@@ -218,14 +219,14 @@ class _Reader:
         return (), self._pipeline()
 
     def _pipeline(self) -> Expression:
-        value = self._command()
+        value, calls = self._command(), list[Call]()
         while self._next.value == "|" and self._next.kind == "mark":
             line = self._take().line
             into = self._command()
             if not isinstance(into, Call):
                 refuse('behind "|" stands a function', line)
-            value = Pipe(value, into)
-        return value
+            calls.append(into)
+        return Pipe(value, tuple(calls)) if calls else value
 
     def _command(self) -> Expression:
         """A function with arguments, or one value."""
@@ -318,4 +319,8 @@ def _number(token: Token) -> int | float:
         refuse("this number is too long", token.line)
     if "x" in text.lower():
         return int(text, 16)
-    return float(text) if set(text) & set(".eE") else int(text)
+    if not set(text) & set(".eE"):
+        return int(text)
+    if math.isinf(number := float(text)):
+        refuse("the number is too large", token.line)
+    return number

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import ast
 import re
 from typing import NamedTuple, Never
 
-from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import InvalidArgument
 
 
-class TemplateError(LocalError):
+class TemplateError(InvalidArgument):
     """What is wrong with a template, and in which line. It repeats no secret."""
 
     def __init__(self, what: str, line: int = 0) -> None:
@@ -37,9 +36,8 @@ _TOKEN = re.compile(
     re.VERBOSE,
 )
 
-_NO_ESCAPE = re.compile(
-    r"""(?<!\\)(?:\\\\)*\\(?![abfnrtv\\"]|[0-3][0-7]{2}|x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4})"""
-)
+_ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2})|(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})|(.))", re.DOTALL)
+_SIMPLE_ESCAPES = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True))
 
 
 def refuse(what: str, line: int) -> Never:
@@ -77,8 +75,9 @@ def tokens(text: str, left: str = "{{", right: str = "}}") -> list[Token]:
 def _action(text: str, at: int, right: str, line: int) -> tuple[list[Token], int]:
     """The tokens of an action and where the text goes on after it."""
     found: list[Token] = []
+    closing = re.compile(r"[ \t\r\n]*(?:[ \t\r\n]-)?" + re.escape(right))
     while True:
-        end = re.compile(r"[ \t\r\n]*(?:[ \t\r\n]-)?" + re.escape(right)).match(text, at)
+        end = closing.match(text, at)
         if end is not None:
             return [*found, Token("end", "", line)], end.end()
         match = _TOKEN.match(text, at)
@@ -99,8 +98,14 @@ def string_of(token: Token) -> str:
     """What a string stands for."""
     if token.kind == "raw":
         return token.value[1:-1].replace("\r", "")
-    if _NO_ESCAPE.search(token.value):
-        refuse("this string has an escape that does not exist", token.line)
-    value = ast.literal_eval(token.value)
-    assert isinstance(value, str)
-    return value
+
+    def unescape(match: re.Match[str]) -> str:
+        octal, hexadecimal, letter = match.groups()
+        if letter in _SIMPLE_ESCAPES:
+            return _SIMPLE_ESCAPES[letter]
+        code = int(octal, 8) if octal else int(hexadecimal[1:], 16) if hexadecimal else -1
+        if not 0 <= code <= 0x10FFFF or 0xD800 <= code <= 0xDFFF:
+            refuse("the string has an invalid escape sequence", token.line)
+        return chr(code)
+
+    return _ESCAPE.sub(unescape, token.value[1:-1])
