@@ -71,7 +71,7 @@ async def test_a_user_is_made_used_renewed_revoked_and_gone(server: Postgres) ->
         ({"connection_url": "postgresql://{{username}}:{{password}}@x/db?service=other"}, "cannot have service"),
         ({"connection_url": "nonsense:s3cr3t"}, "none of PostgreSQL's"),
         ({"plugin_name": "oracle"}, "one of mysql"),
-        ({"username_template": "app"}, "nothing random"),
+        ({"username_template": "app"}, "no random part"),
         ({"username_template": "{{ nonesuch }}"}, "there are base64"),
     ],
 )
