@@ -1,1 +1,1 @@
-"""Layer 3, what a request goes through: gate, token, policy, audit, router, engine, transaction, proposal."""
+"""The request path: seal check, authentication, authorization, audit, routing, handler and Raft proposal."""

@@ -1,9 +1,9 @@
-"""The one request path. Every front end ends here, and so does a request that another node forwarded.
+"""The request path, shared by all gateways and by requests that another node forwarded.
 
-    gate -> leader (writes) or read barrier (reads) -> token -> policy -> audit -> engine in a transaction
-         -> propose (writes) -> audit -> response
+    seal check -> leader (writes) or read barrier (reads) -> token -> policy -> audit -> handler in a transaction
+               -> propose (writes) -> audit -> response
 
-Nothing here knows an engine, a wire or a disk. Everything decrypted belongs to one request, but for the mount table.
+This module does not depend on any particular engine, protocol or storage backend.
 """
 
 from __future__ import annotations
@@ -89,28 +89,30 @@ from holdfast.storage.transaction import Transaction
 T = TypeVar("T")
 
 LEADER_WAIT_S = 10.0
-"""How long a read waits for a leader at most: a failover takes a few seconds, and the client can retry. The client
-would otherwise give up first, and never learn what it waited for."""
+"""The maximum time that a read waits for a leader. A failover takes a few seconds and the client can retry. Without
+this limit the client would time out first and never learn the cause.
+"""
 
 _UNDELIVERED = (NotLeader, NoLeader, Unavailable)
-"""What a forwarded request comes back with, exactly of these classes, when certainly nothing was appended and a new
-try may find the leader."""
+"""Errors (these exact classes) after which a forwarded request was certainly not appended and may be retried."""
 
 
 class _MustWrite(Exception):
-    """A read that cannot be done without a write: its token has a limited number of uses, its answer is to be kept
-    wrapped, or its handler writes. It goes the way of a write, on the leader. So does an UPDATE that turns out to be
-    none."""
+    """The request must take the write path on the leader.
+
+    Raised for a read whose token has a use limit, whose response is to be wrapped, or whose handler writes, and for an
+    UPDATE that turns out not to be read-only.
+    """
 
 
 class Core:
-    """The parts, wired by hand.
+    """Constructs the stages of the request path and runs requests through them.
 
-    barrier: the open barrier; raises Uninitialized or Sealed.
-    system: mounts beside `sys/`.
-    check_room: raises NoSpace when secret engines are to store nothing more.
-    waited_s: for how long a request may have waited unread, see SuspensionDetector.
-    longest_ttl_s: see HandlerContext.
+    barrier: returns the open barrier; raises Uninitialized or Sealed.
+    system: additional system mounts.
+    check_room: raises NoSpace when secrets engines must not store more data.
+    waited_s: returns how long a request may have waited unread (`SuspensionDetector`).
+    longest_ttl_s: the system's maximum TTL.
     """
 
     def __init__(
@@ -172,8 +174,13 @@ class Core:
         consensus.subscribe(self._cache.applied)
         self._committer = Committer(consensus, gate=self._gate, cache=self._cache, runtime=runtime, limits=self._limits)
         self.inspector = Inspector(self._admission, self._committer, self._accept)
-        self._in_turn = ReadsInTurn(
-            self._together, self._admission.kept, self._cache, rate_limiter, lambda: consensus.overdue(), self._gate
+        self._coalescer = ReadsInTurn(
+            self._new_batch,
+            self._admission.decision_cache,
+            self._cache,
+            rate_limiter,
+            lambda: consensus.overdue(),
+            self._gate,
         )
         acting = Acting(self._committer, runtime)
         self._writes = Writes(
@@ -202,11 +209,11 @@ class Core:
         self.splits_writes = False
         """Whether a write may be committed partly at a primary cluster and partly here."""
         self.refuse: Callable[[], None] | None = None
-        """Raises what every request is answered with, while this cluster serves none; None while it does. Actions are
-        carried out in any case."""
+        """Raises the error for all requests while this cluster serves none; otherwise None. Actions are exempt."""
         self.check_retry: Callable[[int], None] | None = None
-        """Called with the age of a retry in milliseconds; raises what it is answered with where it may be forgotten
-        whether it took effect. None where this is always known."""
+        """Called with the age of a retry in milliseconds. Raises if the outcome of the first attempt may have been
+        lost. None if outcomes are always known.
+        """
         self._rate_limiter = rate_limiter
         self._lease_quotas = lease_quotas
         self._in_flight = 0
@@ -214,11 +221,12 @@ class Core:
         self._data_worker = WorkerPool(running_max=1, waiting_max=KNOWN_WAITING_MAX)
 
     async def handle(self, request: Request) -> Response:
-        """Serve a request; returns within its timeout plus the deadline of the audit devices.
+        """Serve a request, within its timeout plus the deadline of the audit devices.
 
-        Raises any HoldfastError but Fatal as the request's own; Fatal means that the node must stop. A write that
-        raises anything but OutcomeUnknown has not taken effect; after OutcomeUnknown it has, or may have, or will, and
-        a retry under the same request id takes effect once."""
+        Raises a HoldfastError if the request fails; Fatal means that the node must stop. A failed write has not taken
+        effect, unless the error is OutcomeUnknown. In that case it may have taken effect or may still do so, and a
+        retry with the same request id is applied at most once.
+        """
         if request.authenticate_only:
             await self._authenticate(request)
             return Response()
@@ -228,12 +236,12 @@ class Core:
             request = await self._prepare(request)
         self._check_serving()
         if self._in_flight >= self._limits.in_flight_max:
-            raise Overloaded("this node handles as many requests as it may: use another node or back off")
+            raise Overloaded("too many requests are in flight on this node: back off or use another node")
         if not request.leave and self._router.may_read(request):
             try:
                 (answer,) = await self.read_all((request,))
             except Unavailable:
-                self._accept(request)  # what is malformed is refused as that, whatever state the node is in
+                self._accept(request)  # report a malformed request as malformed, in any node state
                 raise
             if isinstance(answer, HoldfastError):
                 raise answer
@@ -243,7 +251,7 @@ class Core:
             self.check_retry(call.request.request_id.age_ms)
         self._in_flight += 1
         try:
-            await self._limit(call)
+            await self._apply_rate_limit(call)
             return as_lenient(call, await self._write(call))
         finally:
             self._in_flight -= 1
@@ -256,7 +264,7 @@ class Core:
         with contextlib.suppress(Unauthenticated):
             await self._committer.current(call, self._admission.recognize)
             return
-        await self._limit(call)
+        await self._apply_rate_limit(call)
         await self._catch_up(call)  # the token may be newer than this node's state
 
         async def decide(call: Call, txn: Transaction) -> None:
@@ -265,57 +273,63 @@ class Core:
                 await self._admission.recognize(call, txn)
             except Unauthenticated:  # on a path that needs no token
                 raise InvalidArgument(
-                    "the body is too large, or has too many values, for a request without a valid token: send less",
+                    "the request body is too large, or has too many values, for a request without a valid"
+                    " token: send a smaller body",
                     field="data",
                 ) from None
 
         await self._audited(call, self._committer.current(call, decide))
 
     async def serve_unauthenticated(self, request: Request) -> Response:
-        """Serve a write whose credential is in its data, where the handler of its path checks it: no token and no
-        policy stand before it. For the server's own use; it bounds how often unauthenticated clients may ask. On the
-        leader only.
+        """Serve a write whose credential is in its data and is verified by the handler, without a token or policy
+        check.
 
-        Raises as `handle`, and NotLeader."""
+        Only for the server's own use, on the leader. The caller must rate-limit unauthenticated clients. Raises the
+        same errors as `handle`, and NotLeader.
+        """
         self._check_serving()
         call = self._accept(request)
         call.unauthenticated = True
         self._gate()
         status = self._consensus.status()
         if status.role is not Role.LEADER:
-            raise NotLeader("this node does not lead (any more)", details={"leader_id": status.leader_id})
+            raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         if not status.ready:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self._audited(call, self._writes.commit(call))
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
-        """Leave for what a front end does itself. See Actions."""
+        """Authorize and audit an operation that a gateway performs itself (see `Actions.allowed`)."""
         return self._actions.allowed(request, asks=asks)
 
     async def access(self, request: Request, *, before: Access | None = None) -> Access:
-        """What a read or a list would be about, if it is allowed: for a watch, which reports changes to it. It is
-        audited as a read is, unless it was allowed before and still is: then no code is asked for either. Raises as
-        `handle`."""
+        """Authorize a watch on a read or list path, and return the records that it covers.
+
+        The check is audited like a read. If `before` is given and access is still allowed, there is no audit entry and
+        no MFA check. Raises the same errors as `handle`.
+        """
         self._check_serving()
         call = self._accept(request)
-        noted = msgspec.structs.replace(request, data={"watch": True})
-        call.trail = AuditTrail(self._audit, noted, self._runtime.now, self._node_id)
+        watch_request = msgspec.structs.replace(request, data={"watch": True})
+        call.trail = AuditTrail(self._audit, watch_request, self._runtime.now, self._node_id)
         if before is None:
-            await self._limit(call)
+            await self._apply_rate_limit(call)
         else:
             call.settled = before.settled
         await self._catch_up(call)
 
         async def decide(call: Call, txn: Transaction) -> Access:
-            known = await self._admission.identify(call, txn)
-            if self._admission.takes_a_use(call):
-                raise FailedPrecondition("a token with a limited number of uses cannot watch: use one without")
-            admitted = await self._admission.route(call, txn, known, stream=True)
+            token = await self._admission.identify(call, txn)
+            if self._admission.consumes_use(call):
+                raise FailedPrecondition(
+                    "a token with a use limit cannot start a watch: use a token without `num_uses`"
+                )
+            admitted = await self._admission.route(call, txn, token, stream=True)
             if before is None:
                 await call.trail.decision()
             return access_of(admitted, txn, call.settled)
 
-        access = await self._actions.with_leave(
+        access = await self._actions.with_authorization(
             call, lambda: self._audited(call, self._committer.current(call, decide))
         )
         if before is None:
@@ -323,21 +337,26 @@ class Core:
         return access
 
     async def signer(self, key_id: str, token: str) -> Signer | None:
-        """Who signed a request with an access key, or, where a token came with the request, with that; None for a key
-        that this node knows nothing of. For a gateway: it checks the signature, and asks with the signer's token."""
+        """Return the signing credentials for an access key, or for `token` if the request included one; None if
+        unknown.
+
+        The gateway verifies the signature and then sends the request with the signer's token.
+        """
         self._gate()
         txn = self._committer.transaction()
         return await (signer_with(txn, token) if token else signer_of(txn, key_id))
 
     async def create_root_token(self, txn: Transaction) -> str:
-        """Have a new root token stored; returns it. For a ceremony of share holders."""
+        """Store and return a new root token. Used by key share ceremonies such as generate-root."""
         return await tokens.create_root(
             txn.view(tokens.tokens_prefix(ROOT)), now=self._runtime.now(), random_bytes=self._runtime.random_bytes
         )
 
     async def bootstrap(self, txn: Transaction) -> str:
-        """Make what a new cluster starts with: the mount `secret/`, the token salt, the audit key and a root token.
-        Returns the token; it is nowhere else."""
+        """Initialize a new cluster with the `secret/` mount, the token salt, the audit key and a root token.
+
+        Returns the root token, which cannot be retrieved later.
+        """
         now = self._runtime.now()
         kv = new_mount(
             engine="kv",
@@ -351,8 +370,7 @@ class Core:
         return await self.create_root_token(txn)
 
     def forget(self) -> None:
-        """Drop everything decrypted that outlives a request. To be called when the node is sealed, and when its state
-        was replaced."""
+        """Clear all caches of decrypted data. Call this when the node is sealed or its state is replaced."""
         self._cache.forget()
         self._admission.forget()
         self._actions.forget()
@@ -360,8 +378,9 @@ class Core:
         self._writes.forget()
 
     def stop_serving(self, refuse: Callable[[], None] | None, check_tokens: Callable[[], None] | None) -> None:
-        """Answer requests with what `refuse` raises, and actions by a token with what `check_tokens` does; None for
-        both to serve."""
+        """Reject requests with the error that `refuse` raises, and token-authorized actions with the error that
+        `check_tokens` raises. Pass None for both to resume serving.
+        """
         if refuse != self.refuse:
             self.refuse, self._actions.check_tokens = refuse, check_tokens
             self.forget()
@@ -369,119 +388,131 @@ class Core:
     # --- reads
 
     async def read_all(self, requests: Sequence[Request]) -> list[Response | HoldfastError]:
-        """Answer reads that came together, on any node, from its own state: each with its answer, or with what `handle`
-        would raise. They have one deadline, the first one's. Raises Fatal; Sealed when the node is sealed before they
-        are answered; and what a read barrier raises, unless all of them may be stale."""
+        """Serve a batch of reads from this node's state. Return, for each, its response or the error that `handle`
+        would raise.
+
+        All reads share the first one's deadline. Raises Fatal, Sealed if the node is sealed before they complete, and
+        read barrier errors unless all reads allow stale data.
+        """
         if not requests:
             return []
         self._check_serving()
         timeout_s, deadline = requests[0].timeout_s, None
         self._in_flight += len(requests)
         try:
-            if not self._consensus.current() and any(one.consistency is not Consistency.STALE for one in requests):
+            if not self._consensus.current() and any(
+                request.consistency is not Consistency.STALE for request in requests
+            ):
                 deadline = Deadline(timeout_s)
                 await self._until_current(deadline)
-            if len(requests) == 1 and timeout_s > 0 and (answer := await self._in_turn.answer(requests[0])) is not None:
+            if (
+                len(requests) == 1
+                and timeout_s > 0
+                and (answer := await self._coalescer.serve(requests[0])) is not None
+            ):
                 return [answer]
-            answers = await self._read_together(self._together(requests), deadline or Deadline(timeout_s))
+            responses = await self._read_batch(self._new_batch(requests), deadline or Deadline(timeout_s))
         finally:
             self._in_flight -= len(requests)
-        self._gate()  # sealed while they were being recorded: then nobody gets them
-        return answers
+        self._gate()  # withhold the responses if the node was sealed during the audit write
+        return responses
 
-    def _together(self, requests: Sequence[Request]) -> ReadsTogether:
+    def _new_batch(self, requests: Sequence[Request]) -> ReadsTogether:
         begin = self._committer.transaction
         return ReadsTogether(requests, self._admission, self._accept, begin, self._runtime.now, self._node_id)
 
-    async def _read_together(self, together: ReadsTogether, deadline: Deadline) -> list[Response | HoldfastError]:
+    async def _read_batch(self, batch: ReadsTogether, deadline: Deadline) -> list[Response | HoldfastError]:
         try:
-            left: Sequence[int] = range(len(together.requests))
-            if len(left) > 1:  # one by itself has been looked up
-                await self._in_a_turn(together, together.answer_again, left, deadline)
-                left = [place for place in left if together.answers[place] is None]
-            for first in range(0, len(left), AT_ONCE_MAX):
+            pending: Sequence[int] = range(len(batch.requests))
+            if len(pending) > 1:  # a single read has already missed the response cache
+                await self._run_tier(batch, batch.serve_cached_responses, pending, deadline)
+                pending = [index for index in pending if batch.responses[index] is None]
+            for first in range(0, len(pending), AT_ONCE_MAX):
                 if first:
-                    await asyncio.sleep(0)  # the event loop has other work, too
-                places = left[first : first + AT_ONCE_MAX]
-                await self._in_a_turn(together, together.repeat, places, deadline)
-                for place in places:
-                    if together.answers[place] is None:
-                        together.answers[place] = await self._read_with_others(place, deadline, together)
+                    await asyncio.sleep(0)  # yield to other tasks
+                indexes = pending[first : first + AT_ONCE_MAX]
+                await self._run_tier(batch, batch.serve_cached_decisions, indexes, deadline)
+                for index in indexes:
+                    if batch.responses[index] is None:
+                        batch.responses[index] = await self._read_uncached(index, deadline, batch)
         finally:
-            together.begin_recording()
-        return await together.recorded()
+            batch.begin_recording()
+        return await batch.recorded()
 
-    async def _in_a_turn(
+    async def _run_tier(
         self,
-        together: ReadsTogether,
+        batch: ReadsTogether,
         answer: Callable[[Sequence[int]], Coroutine[Any, Any, None]],
-        places: Sequence[int],
+        indexes: Sequence[int],
         deadline: Deadline,
     ) -> None:
-        """Answer some at once. Each that is not answered is asked for its own outcome afterwards."""
-        if await together.begin_turn(self._rate_limiter):
-            with contextlib.suppress(TimeoutError):
-                await deadline.within(answer(places), self._consensus.overdue, self._alarms)
+        """Run one cache tier on some reads of a batch.
 
-    async def _read_with_others(
-        self, place: int, deadline: Deadline, together: ReadsTogether
-    ) -> Response | HoldfastError:
-        """The answer to a read, or what it raises. Its outcome is recorded with those of others."""
+        Reads that it does not serve are evaluated individually later.
+        """
+        if await batch.begin_iteration(self._rate_limiter):
+            with contextlib.suppress(TimeoutError):
+                await deadline.within(answer(indexes), self._consensus.overdue, self._alarms)
+
+    async def _read_uncached(self, index: int, deadline: Deadline, batch: ReadsTogether) -> Response | HoldfastError:
+        """Evaluate one read and return its response or error. Its audit entries are written with those of the batch."""
         try:
-            request = together.requests[place]
-            # One with an id may become a write, which must not be proposed after the id's time.
+            request = batch.requests[index]
+            # A read with a request id may become a write, which must not be proposed after the id expires.
             call = self._accept(request, deadline if request.request_id is None else None)
-            await self._limit(call)
+            await self._apply_rate_limit(call)
             try:
-                response = await self._in_time(call, self._committer.current(call, self._answer, call.begun))
+                response = await self._within_deadline(
+                    call, self._committer.current(call, self._evaluate_read, call.begun)
+                )
             except asyncio.CancelledError:
                 call.trail.abandoned()
                 raise
             except _MustWrite:
-                call.begun = None  # in which it was answered as a read
+                call.begun = None  # do not reuse the read's transaction
                 return as_lenient(call, await self._write(call))
             except (AuditFailed, NotLeader):
-                raise  # not an outcome: another node will decide, or nothing can be recorded
+                raise  # nothing to audit: another node will decide, or auditing has failed
             except HoldfastError as error:
-                together.record(place, call.trail, call.trail.lines_of_outcome(error=error))
+                batch.record(index, call.trail, call.trail.lines_of_outcome(error=error))
                 raise
-            together.record(place, call.trail, call.trail.lines_of_outcome(response=response))
+            batch.record(index, call.trail, call.trail.lines_of_outcome(response=response))
             return as_lenient(call, response)
         except Fatal:
             raise
         except HoldfastError as error:
             return error
 
-    async def _answer(self, call: Call, txn: Transaction) -> Response:
+    async def _evaluate_read(self, call: Call, txn: Transaction) -> Response:
         if call.request.operation.writes:
-            admitted = await self._admission.again_unless_other(call, txn) or await self._admit_read(call, txn)
+            admitted = await self._admission.admit_cached_write(call, txn) or await self._admit_read(call, txn)
             if not admitted.route.spec.reads:
                 raise _MustWrite
         else:
-            admitted = self._admission.again(call, txn) or await self._admit_read(call, txn)
+            admitted = self._admission.admit_cached(call, txn) or await self._admit_read(call, txn)
         return await self._respond(call, txn, admitted)
 
     async def _respond(self, call: Call, txn: Transaction, admitted: Admitted) -> Response:
-        """The answer to a read that is allowed."""
+        """Run the handler of an authorized read."""
         call.trail.decided(at=admitted.context.now)
         response = await run(txn, admitted)
         if txn.writes and admitted.route.spec.reads:
             raise _MustWrite
-        assert not txn.writes, "a handler of a read has written"
-        asks = response.lease is not None or response.act is not None
-        assert not asks, "a handler of a read gives a lease, or acts: its operation must say that it writes"
+        assert not txn.writes, "a read handler wrote to storage"
+        needs_write = response.lease is not None or response.act is not None
+        assert not needs_write, "a read handler returned a lease or a side effect: its operation must declare `writes`"
         return response
 
     async def _admit_read(self, call: Call, txn: Transaction) -> Admitted:
         try:
-            known = await self._admission.identify(call, txn)
+            token = await self._admission.identify(call, txn)
         except (PermissionDenied, NamespaceLocked):
-            if self._admission.takes_a_use(call):  # a refusal takes one too
+            if self._admission.consumes_use(call):  # a denied request also consumes a use
                 raise _MustWrite from None
             raise
-        if call.request.wrap_ttl_s or self._admission.takes_a_use(call):
+        if call.request.wrap_ttl_s or self._admission.consumes_use(call):
             raise _MustWrite
-        admitted = await self._admission.route(call, txn, known)
+        admitted = await self._admission.route(call, txn, token)
         if admitted.route.spec.writes:
             raise _MustWrite
         return admitted
@@ -489,7 +520,7 @@ class Core:
     # --- writes
 
     async def _write(self, call: Call) -> Response:
-        """On the leader, and what it lets an action do after that."""
+        """Commit a write on the leader, then run the action that it approved, if any."""
         if (begun := self._actions.begun(call.request)) is not None:
             return await self._audited(call, self._actions.repeated(call, begun))
         response = await (self._retries.write(call) if self._needs_own_id(call.request) else self._on_leader(call))
@@ -526,23 +557,23 @@ class Core:
         return response
 
     async def _on_leader(self, call: Call) -> Response:
-        """Here, or forwarded there once. Tried again within the deadline while nothing was appended."""
-        if call.request.as_stored:  # the answer may be kept or sent on
+        """Commit locally or forward to the leader. Retry until the deadline as long as nothing was appended."""
+        if call.request.as_stored:  # the response may be stored or forwarded
             call.request = msgspec.structs.replace(call.request, as_stored=False)
         clock = asyncio.get_running_loop().time
         handed_over_at = clock() + self._limits.hand_over_s
         for attempt in itertools.count():
-            if await self._leads(call):
+            if await self._is_leader(call):
                 try:
                     return await self._audited(call, self._writes.commit(call))
                 except NotLeader:
                     pass
             elif (leader_id := self._consensus.leader_id()) == self._node_id:
-                pass  # since a moment ago
+                pass  # just elected
             elif call.request.forwarded_by:
-                raise NotLeader("this node does not lead (any more)", details={"leader_id": leader_id})
+                raise NotLeader("this node is not the leader", details={"leader_id": leader_id})
             elif not leader_id:
-                raise NoLeader("no leader is known: an election is under way or quorum is lost; try again")
+                raise NoLeader("no leader is known: an election is in progress or quorum is lost; retry the request")
             else:
                 try:
                     forwarding = self._forwarder.forward(leader_id, self._forwarded(call))
@@ -550,17 +581,17 @@ class Core:
                         return await self._retries.until_leader_changes(leader_id, forwarding)
                     return await forwarding
                 except Unavailable as error:
-                    # A leader without keys changes nothing, and hands leadership on to a node that has them.
+                    # A sealed leader changes nothing and transfers leadership to an unsealed node.
                     handing_over = isinstance(error, Sealed) and clock() < handed_over_at
                     if type(error) not in _UNDELIVERED and not handing_over:
                         raise
             await self._committer.pause(call, attempt)
             self._gate()
-        raise AssertionError("the loop ends by its deadline")
+        raise AssertionError("unreachable: the deadline ends the loop")
 
-    async def _leads(self, call: Call) -> bool:
-        """Whether this node leads; then its state holds all that was committed before."""
-        if self._consensus.settled(()) is not None:  # says as much as the status, for a hundredth of its cost
+    async def _is_leader(self, call: Call) -> bool:
+        """Return whether this node is the leader. If so, it has applied everything committed in earlier terms."""
+        if self._consensus.settled(()) is not None:  # equivalent to status(), at 1% of the cost
             return True
         if self._consensus.leader_id() != self._node_id:
             return False
@@ -572,7 +603,7 @@ class Core:
     def _forwarded(self, call: Call) -> Request:
         return msgspec.structs.replace(call.request, forwarded_by=self._node_id, timeout_s=call.deadline.remaining_s())
 
-    # --- what reads and writes share
+    # --- shared by reads and writes
 
     def _check_serving(self) -> None:
         if self.refuse is not None:
@@ -585,7 +616,7 @@ class Core:
         return msgspec.structs.replace(request, timeout_s=deadline.remaining_s())
 
     def _accept(self, request: Request, deadline: Deadline | None = None) -> Call:
-        """Refuse what is malformed, before anything is asked of anybody. deadline: in place of the request's."""
+        """Validate a request and create its call. deadline: overrides the request's timeout."""
         canonical(request.namespace)
         split(request.path, request.operation)
         request_data.check(request)
@@ -600,8 +631,8 @@ class Core:
             request, deadline or Deadline(timeout_s), AuditTrail(self._audit, request, self._runtime.now, self._node_id)
         )
 
-    async def _limit(self, call: Call) -> None:
-        """Count the request at the node that a client sent it to. Raises Overloaded."""
+    async def _apply_rate_limit(self, call: Call) -> None:
+        """Apply rate limits, on the node that received the request from the client. Raises Overloaded."""
         txn = call.begun = self._committer.transaction()
         if self._rate_limiter is None or call.request.forwarded_by:
             return
@@ -614,7 +645,7 @@ class Core:
         raise refused.error
 
     def _gate(self) -> Barrier:
-        """The open barrier. Raises Uninitialized or Sealed."""
+        """Return the open barrier. Raises Uninitialized or Sealed."""
         try:
             return self._barrier()
         except Unavailable:
@@ -623,31 +654,34 @@ class Core:
 
     async def _catch_up(self, call: Call) -> None:
         if call.request.consistency is not Consistency.STALE and not self._consensus.current():
-            call.begun = None  # what it has seen may be over by then
+            call.begun = None  # its reads may be outdated after the wait
             await self._until_current(call.deadline)
 
     async def _until_current(self, deadline: Deadline) -> None:
-        """Wait until the state here holds all that was acknowledged. Raises NoLeader while there is time to say so, and
-        Sealed at once: without a quorum a sealed node would wait for nothing."""
+        """Wait until this node has applied all acknowledged writes.
+
+        Raises NoLeader before the client times out. Raises Sealed immediately, since without a quorum a sealed node
+        would wait in vain.
+        """
         self._gate()
         await self._consensus.read_barrier(timeout_s=min(deadline.remaining_s(), LEADER_WAIT_S))
 
     async def _audited(self, call: Call, work: Coroutine[Any, Any, T]) -> T:
-        """Do the work within the deadline and record its outcome before anybody is answered."""
+        """Await `work` within the deadline, and audit its outcome before returning."""
         try:
-            result = await self._in_time(call, work)
+            result = await self._within_deadline(call, work)
         except asyncio.CancelledError:
             call.trail.abandoned()
             raise
         except (AuditFailed, NotLeader):
-            raise  # not an outcome: another node will decide, or nothing can be recorded
+            raise  # nothing to audit: another node will decide, or auditing has failed
         except HoldfastError as error:
             try:
                 await call.trail.outcome(error=error)
             except AuditFailed:
                 if not isinstance(error, OutcomeUnknown | Fatal):
                     raise
-            raise  # that a write may have happened, or that the node must stop, is never hidden by the audit
+            raise  # an audit failure must not hide an unknown outcome or a fatal error
         if isinstance(result, Response):
             try:
                 await call.trail.outcome(response=result)
@@ -655,19 +689,19 @@ class Core:
                 if not call.committed:
                     raise
                 raise OutcomeUnknown(
-                    "the write took effect and no audit device recorded its outcome: see to the audit devices, then "
-                    "retry with the same request id for the answer"
+                    "the write took effect, but no audit device recorded its outcome: repair the audit"
+                    " devices, then retry with the same request id to get the response"
                 ) from None
         return result
 
-    async def _in_time(self, call: Call, work: Coroutine[Any, Any, T]) -> T:
+    async def _within_deadline(self, call: Call, work: Coroutine[Any, Any, T]) -> T:
         try:
             return await call.deadline.within(work, self._consensus.overdue, self._alarms)
         except TimeoutError:
             if call.deadline.sent:
                 raise OutcomeUnknown(
-                    "the deadline passed while the write was under way: retry with the same request id"
+                    "the deadline passed while the write was in progress: retry with the same request id"
                 ) from None
             raise Unavailable(
-                "the deadline passed before anything was changed: try again, or allow more time"
+                "the deadline passed before anything was changed: retry, or increase the timeout"
             ) from None

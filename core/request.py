@@ -1,4 +1,4 @@
-"""What travels down the request path and back: plain data, the same for every front end and for forwarding."""
+"""Request and response types: plain data, shared by all gateways and by request forwarding."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ import msgspec
 from holdfast.storage.redacted import Redacted
 
 PATH_BYTES_MAX = 1024
-"""The longest logical path, in bytes of UTF-8."""
+"""The maximum length of a logical path, in UTF-8 bytes."""
 
 
 class Operation(enum.StrEnum):
-    """What a request asks for; the capability it needs is derived from it."""
+    """The operation of a request, which determines the capability that it requires."""
 
     READ = "read"
     CREATE = "create"
@@ -32,17 +32,18 @@ class Operation(enum.StrEnum):
 
 
 class Consistency(enum.StrEnum):
-    """How fresh a read must be."""
+    """The consistency level of a read."""
 
     LINEARIZABLE = "linearizable"
     STALE = "stale"
 
 
 class RequestId(msgspec.Struct, frozen=True):
-    """Names a write for exactly-once retries.
+    """Identifies a write, so that retries are idempotent.
 
-    client: 16 random bytes chosen by a client process. sequence: counts that client's writes.
-    age_ms: milliseconds since the first attempt, the time in which the client was suspended included.
+    client: 16 random bytes chosen by a client process.
+    sequence: a counter of that client's writes.
+    age_ms: milliseconds since the first attempt, including time during which the client was suspended.
     """
 
     client: bytes
@@ -54,7 +55,7 @@ class RequestId(msgspec.Struct, frozen=True):
 
 
 class PreparedData(Redacted, frozen=True):
-    """See `request_data.prepare`. data: the object that was checked and encoded."""
+    """The result of `request_data.prepare`. data: the object that was validated and encoded."""
 
     data: dict[str, Any]
     canonical_json: str
@@ -63,25 +64,27 @@ class PreparedData(Redacted, frozen=True):
 class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One operation on one path.
 
-    path: without a leading slash, e.g. `secret/data/myapp/db`; relative to the namespace.
-    namespace: the namespace that is asked, e.g. `team/eng`; empty for the root. A path may go on with namespaces in it.
-    data: the JSON object's members.
-    id: chosen by the node that received the request; names it in the audit log.
-    remote_address: of the client, for audit and CIDR bindings.
-    wrap_ttl_s: how long the answer may be kept wrapped, in seconds; 0 for an answer as it is.
-    needs: what the path that serves it must declare that it serves (`PathSpec.serves`), for a front end that means the
-        paths of one engine; empty for a call by path.
-    mfa: codes of second factors, each `METHOD:CODE`.
-    lenient: whether members that the operation does not declare are left out with a warning, and not refused.
-    as_stored: whether the front end takes a `StoredJson` in the answer to a read; it must take the object, too.
-    certificates: the chain that the client proved to hold, PEM, its own first; for paths of auth methods only.
-    leave: whether it is only to be seen to that its codes count and that others approve, because what it asks for is no
-        write: an action, or a stream.
-    prepared: set by the core, for data with many values. It is not forwarded.
-    authenticate_only: whether only the token is to be verified, on this node. A gateway sends this, without data,
-        before it parses a large body.
-    node_retries: whether this node retries a write across a leader change, under its own request id if there is none.
-    forwarded_by: the node id that forwarded the request; empty on the first node. A request is forwarded once.
+    path: relative to the namespace and without a leading slash, e.g. `secret/data/myapp/db`. It may begin with child
+        namespaces.
+    namespace: the target namespace, e.g. `team/eng`; empty for the root namespace.
+    data: the request parameters.
+    id: identifies the request in the audit log. Assigned by the node that received the request.
+    remote_address: the client's address, for the audit log and CIDR bindings.
+    wrap_ttl_s: the response-wrapping TTL in seconds; 0 for no wrapping.
+    needs: the API that the matched path must declare in `PathSpec.serves`. Set by gateways whose messages target one
+        engine type; empty for generic requests.
+    mfa: MFA credentials, each `METHOD:CODE`.
+    lenient: ignore undeclared parameters with a warning instead of rejecting them.
+    as_stored: the gateway accepts a `StoredJson` in a read response. It must accept a decoded object too.
+    certificates: the client's verified TLS certificate chain as PEM, leaf first. Only for auth method paths.
+    leave: only verify the MFA codes or start the approval, without running the handler. Used for actions and streams,
+        which are not writes themselves.
+    prepared: set by the core for data with many values. It is not forwarded.
+    authenticate_only: only verify the token, on this node. A gateway sends this, without data, before it parses a large
+        body.
+    node_retries: this node retries the write across a leader change, and generates a request id if there is none.
+    forwarded_by: the id of the node that forwarded the request; empty on the first node. A request is forwarded at most
+        once.
     """
 
     operation: Operation
@@ -107,16 +110,15 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     forwarded_by: str = ""
 
     def __repr__(self) -> str:
-        return f"<Request {self.operation} id={self.id!r}>"  # path, data and token never reach a log
+        return f"<Request {self.operation} id={self.id!r}>"  # never log the path, data or token
 
 
 class NewLease(msgspec.Struct, frozen=True, kw_only=True):
-    """What an engine asks the core to keep with a secret that it gives away: when to take it back. Durations are in
-    seconds.
+    """An engine's request to attach a lease to the secret that it returns. Durations are in seconds.
 
-    ttl_s: how long it lives at first; what the mount or the system says when 0. max_ttl_s: how long it may be renewed;
-    what the mount or the system says when 0, and never more. private: what the engine needs to know to renew or revoke
-    it, at most 16 KiB of JSON; nobody else is shown it.
+    ttl_s: the initial TTL; 0 for the mount or system default.
+    max_ttl_s: the limit for renewals; 0 for the mount or system maximum, which it never exceeds.
+    private: what the engine needs to renew or revoke the secret, at most 16 KiB of JSON. Only the engine sees it.
     """
 
     ttl_s: int = 0
@@ -129,10 +131,12 @@ class NewLease(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Act(Redacted, frozen=True, kw_only=True):
-    """What is done outside once the write that intends it is committed, by the leader and at most once; see
-    `plugin/acting.py`. do: acts, and raises what refuses; it is given an `ActContext`, and may return members that the
-    answer's data is to have beside its own. record: puts what came of it into the engine's view. forget: takes the
-    intent out of there when surely nothing was done. These two may be called more than once."""
+    """An external side effect, run at most once by the leader after its intent is committed (`plugin/acting.py`).
+
+    do: performs the side effect. It receives an `ActContext`, raises on failure, and may return extra response fields.
+    record: stores the result in the engine's view. May be called more than once.
+    forget: removes the intent from the view when it is certain that nothing was done. May be called more than once.
+    """
 
     do: Callable[[Any], Awaitable[Mapping[str, Any] | None]]
     record: Callable[[Any], Awaitable[None]] | None = None
@@ -140,32 +144,32 @@ class Act(Redacted, frozen=True, kw_only=True):
 
 
 class TokenType(enum.StrEnum):
-    """What a token is: kept by the cluster, or all of it in its own text."""
+    """A service token is stored by the cluster; a batch token is self-contained."""
 
     SERVICE = "service"
     BATCH = "batch"
 
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
-    """What an auth method asks the core to make when it has recognised somebody. Durations are in seconds; 0 for none.
+    """The token that an auth method requests for an authenticated client. Durations are in seconds; 0 means unset.
 
-    alias: the name under which the method knows them, e.g. the user's.
-    other_aliases: other names of the same person, preferred first, that may have an entity here. If `alias` has
-        none, the first of those entities takes it. The others stay separate, but their disabled state and their MFA
-        requirements apply to the login.
-    display_name: for people; the mount's path stands before it.
-    metadata: shown with the token and in the audit log.
-    alias_metadata: what of it is kept with the name in the identity store; all when None.
-    known: what a renewal has to know beside the metadata; shown to nobody.
-    groups: what the method calls the groups that they are in; None when it knows of none.
-    ttl_s: how long the token lives at first; the mount's or the system's default when 0.
-    max_ttl_s: how long it may be renewed; the system's when 0.
-    explicit_max_ttl_s: it never lives longer.
-    period_s: a renewal gives this much again.
-    num_uses: how often it may be used.
-    bound_cidrs: from where.
-    type: None for what the mount says.
-    policies: "default" is added unless no_default_policy.
+    alias: the client's name in this auth method, e.g. the username.
+    other_aliases: other names of the same person, preferred first, that may have an entity here. If `alias` has no
+        entity, it is added to the first of those entities. The others stay separate, but their disabled state and their
+        MFA requirements apply to the login.
+    display_name: a human-readable name, which the core prefixes with the mount path.
+    metadata: shown in token lookups and in the audit log.
+    alias_metadata: the metadata to store on the entity alias; None for all of `metadata`.
+    known: internal data that the method needs at renewal. It is never returned to clients.
+    groups: the client's external group names; None if the method does not support groups.
+    ttl_s: the initial TTL; 0 for the mount or system default.
+    max_ttl_s: the limit for renewals; 0 for the system maximum.
+    explicit_max_ttl_s: a hard limit on the token's lifetime.
+    period_s: makes the token periodic: each renewal resets the TTL to this value.
+    num_uses: the maximum number of uses.
+    bound_cidrs: the networks from which the token may be used.
+    type: the token type; None for the mount's setting.
+    policies: the token's policies. "default" is added unless `no_default_policy` is set.
     """
 
     alias: str
@@ -191,8 +195,10 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RawBody(msgspec.Struct, frozen=True, kw_only=True):
-    """An answer that is no JSON object, such as metrics as text or a certificate. HTTP carries it as it is. headers:
-    further ones, by name."""
+    """A response that is not a JSON object, such as Prometheus metrics or a certificate. HTTP sends it unchanged.
+
+    headers: additional HTTP headers, as (name, value) pairs.
+    """
 
     content_type: str
     body: bytes
@@ -204,9 +210,10 @@ class RawBody(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StoredJson:
-    """A JSON object as it is stored, in the place of a member of an answer. `text`: UTF-8, made by `json_codec.encode`.
+    """A JSON object in its stored encoding, used as a response field so that it need not be parsed.
 
-    Engines give one only where it is asked for (`HandlerContext.as_stored`)."""
+    `text` is UTF-8 from `json_codec.encode`. Engines return this type only if `HandlerContext.as_stored` is set.
+    """
 
     __slots__ = ("text",)
 
@@ -221,11 +228,13 @@ class StoredJson:
 
 
 class StoredMember(Redacted, frozen=True):
-    """Where the `StoredJson` in an answer to a read stands, in the engine's view.
+    """The location, in the engine's view, of the `StoredJson` field of a read response. It makes the response
+    cacheable.
 
-    The engine promises that all else in the answer follows from the request's path and from records that it read by
-    `StorageView.parsed`. Until one of these changes, or until `ends`, the core gives the same answer with what stands
-    there by then, and asks the engine no more."""
+    The engine guarantees that the rest of the response depends only on the request path and on records read through
+    `StorageView.parsed`. Until one of those records changes, or until `ends`, the core serves the cached response with
+    the current content of `path` and does not call the engine.
+    """
 
     name: str
     path: str
@@ -233,25 +242,25 @@ class StoredMember(Redacted, frozen=True):
 
 
 class Response(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to a request. `data` is None when the operation answers with nothing.
+    """The response to a request.
 
-    `auth`: a token that was made or renewed, in the form of Vault's answers.
-    `lease`: asks the core to register one; `pipeline/postprocess.py` puts `lease_id`, `lease_duration_s` (seconds) and
-        `renewable` in its place.
-    `wrap_info`: stands for a wrapped answer.
-    `login`: asks the core to make a token, which `auth` then describes.
-    `login_at`: where that login was, when it was in another request; for the core's own engines (`LoginAt`).
-    `resume`: asks the core to do a request that has waited for approval; for its own engines (`Waiting`).
-    `granted`: an action that has waited and may be done now, for the node that is to do it (`Waiting`, encoded).
-    `refusal`: what the caller is refused with once what the handler wrote is committed, such as that a guess was wrong.
-        Nothing else of the answer counts then.
-    `raw`: stands in place of `data`; a field of its own, so that nothing that somebody stored is ever taken for one.
-    mount_type: the type of the mount that answered, where the request is lenient, for Vault's clients.
-    derived: given by an engine that will answer so again: there the core and front ends keep what they make of it, such
-        as hashes for the audit log, never the data.
-    stored: which member of `data` is a `StoredJson`, if the engine need not be asked for it again.
-    status: what HTTP calls an answer that reports failures, such as that of a batch; 0 for an ordinary one.
-    act: what is to be done outside before anybody is given the answer; the operation declares `writes`.
+    data: the response fields; None for an empty response.
+    auth: a token that was created or renewed, in Vault's format.
+    lease: requests a lease. `pipeline/postprocess.py` replaces it with `lease_id`, `lease_duration_s` and `renewable`.
+    wrap_info: describes the wrapping token that replaces a wrapped response.
+    login: requests a token, which `auth` then describes.
+    login_at: the origin of a login that began in an earlier request (`LoginAt`). For system engines only.
+    resume: requests that the core run an approved request (`Waiting`). For system engines only.
+    granted: an approved action (an encoded `Waiting`), for the node that will run it.
+    refusal: an error to return after the handler's writes are committed, e.g. after counting a wrong code. The rest of
+        the response is then ignored.
+    raw: replaces `data`. It is a separate field so that stored user data can never be mistaken for a raw body.
+    mount_type: the type of the serving mount, which Vault clients expect. Set for lenient requests.
+    derived: a cache, supplied by an engine that will return the same response again. The core and the gateways store
+        derived values in it, such as audit hashes, but never the data.
+    stored: the field of `data` that is a `StoredJson`, if the response is cacheable.
+    status: the HTTP status of a response that reports failures, such as a batch; 0 for a normal response.
+    act: an external side effect to run before responding. The operation must declare `writes`.
     """
 
     data: dict[str, Any] | None = None

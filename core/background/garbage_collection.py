@@ -1,7 +1,7 @@
-"""Removing what was taken out of use, a page at a time: what disabled mounts and removed namespaces kept.
+"""Deletes the data of disabled mounts and deleted namespaces, a page at a time.
 
-Whatever takes something out of use notes its prefix in the table that it took it from, in the same write. The note goes
-when nothing is left, so a crash or another leader loses no work and leaves nothing behind.
+The write that disables a mount or deletes a namespace also lists its storage prefix in the table's `dropping`. The
+prefix is removed from that list once it is empty, so the work survives crashes and leader changes.
 """
 
 from __future__ import annotations
@@ -20,37 +20,37 @@ from holdfast.core.plugin.names import all_names
 from holdfast.storage.transaction import Transaction
 
 PIECE = 200
-"""How many records one piece removes."""
+"""The number of records deleted per step."""
 
 SCOPES_PIECE = 100
-"""How many namespaces' mount tables one piece looks at."""
+"""The number of namespaces whose mount tables are examined per step."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 async def scopes_after(txn: Transaction, path: str | None, count: int) -> list[Scope]:
-    """Up to `count` namespaces in the order of their paths, from the one after a path on; the root is the first."""
+    """Return up to `count` namespaces after `path`, in path order. The root namespace comes first."""
     table = await stored_namespaces(txn)
-    paths = sorted(found for found in ("", *table.by_path) if path is None or found > path)[:count]
+    paths = sorted(candidate for candidate in ("", *table.by_path) if path is None or candidate > path)[:count]
     return [scope for scope in map(table.scope, paths) if scope is not None]
 
 
 class GarbageCollector:
-    """Goes round the tables. What it remembers is where it was; it may begin anew at any time."""
+    """Cycles through the mount and namespace tables. Its only state is a cursor, so it can restart at any time."""
 
     def __init__(self) -> None:
         self._after: str | None = None
-        self._told: set[str] = set()
+        self._revoking: set[str] = set()
         self.dropped = 0
-        """How many mounts are gone: tokens may have ended with them."""
+        """The number of mounts fully deleted. Their tokens may need sweeping."""
 
     async def step(self, txn: Transaction) -> bool:
-        """Remove a page. Returns whether there may be more at once."""
-        if await self._of_namespaces(txn):
+        """Delete one page. Return whether more work may be ready."""
+        if await self._collect_namespaces(txn):
             return True
         scopes = await scopes_after(txn, self._after, SCOPES_PIECE)
         for scope in scopes:
-            if await self._of_mounts(txn, scope):
+            if await self._collect_mounts(txn, scope):
                 return True
             self._after = scope.path
         if len(scopes) < SCOPES_PIECE:
@@ -58,12 +58,11 @@ class GarbageCollector:
         return self._after is not None
 
     async def step_own(self, txn: Transaction) -> bool:
-        """The same on a secondary, whose tables are its primary's: remove a page of what namespaces and local mounts
-        kept here that are gone there."""
+        """Like `step`, on a secondary: delete local data of namespaces and mounts that the primary has removed."""
         known = {namespace.uuid for namespace in (await stored_namespaces(txn)).by_path.values()}
         for uuid in await _names(txn, LOCAL_NAMESPACES):
             below = f"{LOCAL_NAMESPACES}/{uuid}"
-            if uuid in known or await self._leases_left(txn, await _names(txn, f"{below}/{LOCAL_MOUNTS}")):
+            if uuid in known or await self._has_leases(txn, await _names(txn, f"{below}/{LOCAL_MOUNTS}")):
                 continue
             await remove_below(txn, below, PIECE)
             return True
@@ -72,18 +71,18 @@ class GarbageCollector:
             for uuid in await _names(txn, below):
                 record = await txn.get(scope.shared(MOUNTS_NAME))
                 mounts = () if record is None else MountTable.decode(record).mounts.values()
-                if any(uuid == mount.uuid for mount in mounts) or await self._leases_left(txn, [uuid]):
+                if any(uuid == mount.uuid for mount in mounts) or await self._has_leases(txn, [uuid]):
                     continue
                 await remove_below(txn, f"{below}/{uuid}", PIECE)
                 return True
         return False
 
-    async def _of_namespaces(self, txn: Transaction) -> bool:
+    async def _collect_namespaces(self, txn: Transaction) -> bool:
         table = await stored_namespaces(txn)
         if not table.dropping:
             return False
         for prefix in table.dropping:
-            if await self._leases_left(txn, await _mounts_below(txn, prefix)):
+            if await self._has_leases(txn, await _mounts_below(txn, prefix)):
                 continue
             if not await remove_below(txn, prefix, PIECE):
                 others = [other for other in table.dropping if other != prefix]
@@ -92,34 +91,37 @@ class GarbageCollector:
             return True
         return False
 
-    async def _of_mounts(self, txn: Transaction, scope: Scope) -> bool:
-        place = scope.shared(MOUNTS_NAME)
-        record = await txn.get(place)
+    async def _collect_mounts(self, txn: Transaction, scope: Scope) -> bool:
+        table_path = scope.shared(MOUNTS_NAME)
+        record = await txn.get(table_path)
         table = None if record is None else MountTable.decode(record)
         if table is None:
             return False
         for prefix in table.dropping:
-            if await self._leases_left(txn, [prefix.rpartition("/")[2]]):
+            if await self._has_leases(txn, [prefix.rpartition("/")[2]]):
                 continue
             if not await remove_below(txn, prefix, PIECE):
                 others = [other for other in table.dropping if other != prefix]
-                txn.put(place, MountTable(table.mounts, others).encode())
+                txn.put(table_path, MountTable(table.mounts, others).encode())
                 self.dropped += 1
                 log.info("mount_dropped", left=len(others))
             return True
         return False
 
-    async def _leases_left(self, txn: Transaction, uuids: Sequence[str]) -> bool:
-        """Whether mounts that are gone have leases yet, whose engines need their records. Has them taken back, once;
-        and those of holders that came of an auth method, too, whose records no engine needs for it."""
+    async def _has_leases(self, txn: Transaction, uuids: Sequence[str]) -> bool:
+        """Return whether removed mounts still have leases, whose revocation needs the mounts' data.
+
+        Starts the revocation once per mount. It also covers leases held by an auth method's tokens, but those do not
+        delay the deletion.
+        """
         left = False
         for uuid in uuids:
-            given = await any_left(txn, f"mount/{uuid}")
-            left = left or given
-            if not given and not await any_left(txn, f"auth/{uuid}"):
-                self._told.discard(uuid)
-            elif uuid not in self._told and await end_mount(txn, uuid):
-                self._told.add(uuid)
+            has_leases = await any_left(txn, f"mount/{uuid}")
+            left = left or has_leases
+            if not has_leases and not await any_left(txn, f"auth/{uuid}"):
+                self._revoking.discard(uuid)
+            elif uuid not in self._revoking and await end_mount(txn, uuid):
+                self._revoking.add(uuid)
         return left
 
 
@@ -128,8 +130,7 @@ async def _names(txn: Transaction, path: str) -> list[str]:
 
 
 async def _mounts_below(txn: Transaction, prefix: str) -> list[str]:
-    """The ids of the mounts of a namespace that was removed, those disabled before among them, as long as there is a
-    record of them."""
+    """Return the UUIDs of a deleted namespace's mounts, including disabled ones, while its mount table exists."""
     record = await txn.get(f"{prefix}/core/{MOUNTS_NAME}")
     if record is None:
         return []
@@ -138,12 +139,12 @@ async def _mounts_below(txn: Transaction, prefix: str) -> list[str]:
 
 
 async def remove_below(txn: Transaction, path: str, count: int) -> int:
-    """Delete up to `count` records below a path. Returns how many."""
+    """Delete up to `count` records below a path, and return the number deleted."""
     removed = 0
-    for turn, name in enumerate(await txn.list(path, limit=count), 1):
+    for index, name in enumerate(await txn.list(path, limit=count), 1):
         if removed >= count:
             break
-        await make_way(turn)
+        await make_way(index)
         below = f"{path}/{name.removesuffix('/')}"
         if name.endswith("/"):
             removed += await remove_below(txn, below, count - removed)

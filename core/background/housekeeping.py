@@ -1,5 +1,7 @@
-"""What the leader does by itself, a bounded piece at a time: it removes what disabled mounts and removed namespaces
-kept, and sweeps up tokens that have ended. Every piece is one transaction; whoever leads next goes on."""
+"""The leader's maintenance: garbage collection and the sweep of expired tokens.
+
+Each step is one bounded transaction, so the next leader can continue the work.
+"""
 
 from __future__ import annotations
 
@@ -21,28 +23,30 @@ from holdfast.storage.transaction import Transaction
 
 IDLE_S = 2.0
 BUSY_S = 0.05
-"""How long the leader rests after a piece, with nothing more to do and with more, in seconds."""
+"""The pause after a step, in seconds, when idle and when more work is ready."""
 
 SWEEP_S = 3600.0
-"""How often the tokens are swept, in seconds."""
+"""The interval between token sweeps, in seconds."""
 
 _TIMEOUT_S = 10.0
 
 
-class _Place(NamedTuple):
-    """How far a sweep is: through with all namespaces up to `scope`, and in the next one with the tokens up to
-    `after`."""
+class _Cursor(NamedTuple):
+    """A sweep's position: all namespaces up to `scope` are done, and in the next one all tokens up to `after`."""
 
     scope: str | None
     after: str
 
 
-_BEGINNING = _Place(None, "")
+_BEGINNING = _Cursor(None, "")
 
 
 class Housekeeper:
-    """See the module. barrier: the open barrier; raises Sealed. secondary: whether this cluster leaves what it shares
-    to another one, and sees to its own records alone."""
+    """Runs garbage collection and sweeps on the leader.
+
+    barrier: returns the open barrier; raises Sealed.
+    secondary: returns whether this cluster is a replication secondary, which maintains only its local records.
+    """
 
     def __init__(
         self,
@@ -56,63 +60,61 @@ class Housekeeper:
         self._barrier = barrier
         self._secondary = secondary
         self._runtime = runtime
-        self._dropper = GarbageCollector()
+        self._collector = GarbageCollector()
         self._term = -1
-        self._place = _BEGINNING
+        self._cursor = _BEGINNING
         self._swept_for = 0
         self._sweep_due_s = runtime.monotonic()
 
     async def turn(self) -> float:
-        """A step of a LeaderLoop."""
+        """Run one LeaderLoop step and return the pause before the next."""
         return BUSY_S if await self.step() else IDLE_S
 
     async def step(self) -> bool:
-        """Do a piece of what is due, on the leader. Returns whether there may be more at once. Raises what stopped it;
-        nothing is lost then."""
+        """Do one step of due work on the leader. Return whether more may be ready. After an error, no work is lost."""
         term = self._consensus.reign()
         if not term:
             return False
-        if term != self._term:  # the leader before may have dropped a mount and swept nothing
-            self._term, self._place, self._sweep_due_s = term, _BEGINNING, self._runtime.monotonic()
+        if term != self._term:  # the previous leader may have deleted a mount without sweeping
+            self._term, self._cursor, self._sweep_due_s = term, _BEGINNING, self._runtime.monotonic()
         txn = self._transaction()
-        more = await (self._dropper.step_own(txn) if self._secondary() else self._dropper.step(txn))
-        if not await self._committed(txn) or more:
+        more = await (self._collector.step_own(txn) if self._secondary() else self._collector.step(txn))
+        if not await self._commit(txn) or more:
             return True
-        if self._place == _BEGINNING:
-            dropped = self._dropper.dropped  # tokens, and leases with them, may have ended with an auth method
+        if self._cursor == _BEGINNING:
+            dropped = self._collector.dropped  # disabling an auth method invalidates its tokens and their leases
             if self._runtime.monotonic() < self._sweep_due_s and dropped == self._swept_for:
                 return False
             self._swept_for = dropped
         return await self._sweep()
 
     async def _sweep(self) -> bool:
-        """Remove what has ended in a page of the tokens of one namespace, and some of its locks; logins that waited
-        in vain for a second factor; and what identity tokens leave."""
-        found, txn = self._transaction(), self._transaction()
-        scopes = await scopes_after(txn, self._place.scope, 1)
+        """Delete a page of one namespace's expired tokens, user lockouts, pending MFA logins and OIDC data."""
+        scan, txn = self._transaction(), self._transaction()
+        scopes = await scopes_after(txn, self._cursor.scope, 1)
         if not scopes:
-            self._place, self._sweep_due_s = _BEGINNING, self._runtime.monotonic() + SWEEP_S
+            self._cursor, self._sweep_due_s = _BEGINNING, self._runtime.monotonic() + SWEEP_S
             return False
         [scope], now = scopes, self._runtime.now()
         record = await txn.get(scope.shared(MOUNTS_NAME))
         mounted = frozenset() if record is None else MountTable.decode(record).auth_uuids
         prefix = tokens.tokens_prefix(scope)
-        hashes, after = await page(found.view(prefix), self._place.after)
-        # Found in a transaction that is thrown away: tokens that live and are in use must not conflict with this.
-        ended = await sweep(found.view(prefix), hashes, now, mounted=mounted)
-        await sweep(txn.view(prefix), ended, now, mounted=mounted)
+        hashes, after = await page(scan.view(prefix), self._cursor.after)
+        # Scan in a discarded transaction, so that valid tokens in use do not cause conflicts.
+        expired = await sweep(scan.view(prefix), hashes, now, mounted=mounted)
+        await sweep(txn.view(prefix), expired, now, mounted=mounted)
         locks = await lockout.sweep(txn.view(lockout.lockout_prefix(scope)), now, limit=PIECE)
         codes = await tidy(txn, scope, now, self._runtime.random_bytes, limit=PIECE, shared=not self._secondary())
         logins = await mfa_logins.sweep(txn.view(PENDING_PREFIX), now, limit=PIECE) if scope.is_root else 0
-        if await self._committed(txn):
-            through = not after and max(locks, logins, codes) < PIECE
-            self._place = _Place(scope.path if through else self._place.scope, after)
+        if await self._commit(txn):
+            finished = not after and max(locks, logins, codes) < PIECE
+            self._cursor = _Cursor(scope.path if finished else self._cursor.scope, after)
         return True
 
     def _transaction(self) -> Transaction:
         return Transaction(self._consensus, self._barrier())
 
-    async def _committed(self, txn: Transaction) -> bool:
+    async def _commit(self, txn: Transaction) -> bool:
         if not txn.writes:
             return True
         return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S), Conflicted)

@@ -1,7 +1,7 @@
-"""The work that engines do by themselves, on the leader: mount after mount, each piece one transaction with a bound on
-its time. The mount table is among its preconditions: nothing is done for a mount that has gone.
+"""Runs the periodic tasks of engines on the leader, one mount at a time, each step in a transaction with a timeout.
 
-A failure is logged by the engine's type and the kind of error only, and tried again after a growing pause.
+The mount table is a precondition, so nothing is committed for a disabled mount. A failure is logged with only the
+engine type and the error class, and is retried with exponential backoff.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ from holdfast.storage.transaction import Transaction
 
 IDLE_S = 2.0
 BUSY_S = 0.05
-"""How long the leader rests between two pieces, with nothing due and with something, in seconds."""
+"""The pause between steps, in seconds, when idle and when work is due."""
 
 BACK_OFF_MAX = 64
-"""A mount whose work fails rests for up to so many periods."""
+"""The maximum backoff for a failing mount, in periods."""
 
 _TIMEOUT_S = 10.0
 
@@ -42,14 +42,18 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 @dataclass
-class _Turn:
+class _Schedule:
     due_s: float
     failures: int = 0
 
 
 class PeriodicWork:
-    """See the module. engines, methods: by type. barrier: the open barrier; raises Sealed. secondary: whether this
-    cluster leaves what it shares to another one, and works on local mounts alone."""
+    """Schedules the periodic tasks of all mounts.
+
+    engines, methods: the secrets engines and auth methods, by type.
+    barrier: returns the open barrier; raises Sealed.
+    secondary: returns whether this cluster is a replication secondary, which runs tasks only for local mounts.
+    """
 
     def __init__(
         self,
@@ -64,35 +68,40 @@ class PeriodicWork:
         self._consensus = consensus
         known = ((Kind.SECRET, engines), (Kind.AUTH, methods))
         self._working: dict[tuple[Kind, str], Any] = {
-            (kind, name): engine for kind, listed in known for name, engine in listed.items() if _works(engine)
+            (kind, name): engine
+            for kind, listed in known
+            for name, engine in listed.items()
+            if _has_periodic_task(engine)
         }
         self._barrier = barrier
         self._secondary = secondary
         self._runtime = runtime
         self._workers = WorkerPool()
-        self._turns: dict[str, _Turn] = {}
+        self._schedules: dict[str, _Schedule] = {}
         self._due: deque[tuple[Scope, Mount]] = deque()
-        """Found due by the last look at all mounts, which costs much more than most pieces do."""
+        """Mounts found due by the last scan. A scan costs much more than most steps."""
 
     async def turn(self) -> float:
-        """A step of a LeaderLoop."""
+        """Run one LeaderLoop step and return the pause before the next."""
         return BUSY_S if await self.step() else IDLE_S
 
     async def step(self) -> bool:
-        """Do the piece that has been due for longest, on the leader. Returns whether there may be more at once. Raises
-        Fatal, and what keeps this node from working at all."""
+        """Run the most overdue task on the leader, and return whether more may be due.
+
+        Raises Fatal and node-level errors such as Sealed. An engine's errors are only logged.
+        """
         if not self._working or not self._consensus.reign():
-            self._turns.clear()
+            self._schedules.clear()
             self._due.clear()
             return False
-        found = await self._next()
-        if found is None:
+        due = await self._next()
+        if due is None:
             return False
-        await self._piece(*found)
+        await self._run_with_backoff(*due)
         return True
 
     async def _next(self) -> tuple[Scope, Mount] | None:
-        """The mount that is due, and the turns of mounts that have gone forgotten."""
+        """Return the next due mount, and drop the schedules of mounts that no longer exist."""
         if self._due:
             return self._due.popleft()
         txn, now_s = Transaction(self._consensus, self._barrier()), self._runtime.monotonic()
@@ -102,31 +111,31 @@ class PeriodicWork:
             for mount in (await _table(txn, scope)).mounts.values():
                 if (mount.kind, mount.type) in self._working and (mount.local or not secondary):
                     mounts[mount.uuid] = scope, mount
-        self._turns = {uuid: self._turns.get(uuid) or _Turn(now_s) for uuid in mounts}
-        due = [uuid for uuid, turn in self._turns.items() if turn.due_s <= now_s]
-        self._due.extend(mounts[uuid] for uuid in sorted(due, key=lambda uuid: self._turns[uuid].due_s))
+        self._schedules = {uuid: self._schedules.get(uuid) or _Schedule(now_s) for uuid in mounts}
+        due = [uuid for uuid, schedule in self._schedules.items() if schedule.due_s <= now_s]
+        self._due.extend(mounts[uuid] for uuid in sorted(due, key=lambda uuid: self._schedules[uuid].due_s))
         return self._due.popleft() if self._due else None
 
-    async def _piece(self, scope: Scope, mount: Mount) -> None:
-        engine, turn = self._working[mount.kind, mount.type], self._turns[mount.uuid]
+    async def _run_with_backoff(self, scope: Scope, mount: Mount) -> None:
+        engine, schedule = self._working[mount.kind, mount.type], self._schedules[mount.uuid]
         period_s = PERIOD_S_MIN
         try:
             period_s = max(PERIOD_S_MIN, float(engine.period_s))
-            more = await self._done(engine, scope, mount)
+            more = await self._run_step(engine, scope, mount)
         except (Fatal, asyncio.CancelledError):
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
-            turn.failures += 1
-            pause_s = period_s * min(BACK_OFF_MAX, 2 ** (turn.failures - 1))
-            # Neither the message nor the traceback: both are the plug-in's, and may hold what it works with.
+            schedule.failures += 1
+            pause_s = period_s * min(BACK_OFF_MAX, 2 ** (schedule.failures - 1))
+            # Omit the plug-in's message and traceback, which may contain secrets.
             log.warning("periodic_work_failed", engine=mount.type, error=type(error).__name__, again_s=pause_s)
-            turn.due_s = self._runtime.monotonic() + pause_s
+            schedule.due_s = self._runtime.monotonic() + pause_s
             return
-        turn.failures = 0
-        turn.due_s = self._runtime.monotonic() + (0 if more else period_s)
+        schedule.failures = 0
+        schedule.due_s = self._runtime.monotonic() + (0 if more else period_s)
 
-    async def _done(self, engine: Any, scope: Scope, mount: Mount) -> bool:
-        """One piece. Returns whether there is more."""
+    async def _run_step(self, engine: Any, scope: Scope, mount: Mount) -> bool:
+        """Run and commit one step of a task. Return whether it has more work."""
         txn = Transaction(self._consensus, self._barrier())
         if mount not in (await _table(txn, scope)).mounts.values():  # also makes the table a precondition
             return False
@@ -145,7 +154,7 @@ class PeriodicWork:
         return more or not isinstance(outcome, Applied)
 
 
-def _works(engine: Engine) -> bool:
+def _has_periodic_task(engine: Engine) -> bool:
     return callable(getattr(engine, "periodic", None))
 
 

@@ -1,17 +1,19 @@
-"""How work on many leases makes way for requests on the leader's event loop."""
+"""Throttles bulk work on leases and tokens, so that it does not delay requests on the leader's event loop."""
 
 from __future__ import annotations
 
 import asyncio
 
 PIECE = 5
-"""How many leases or tokens are worked on at a stretch: for less than a millisecond."""
+"""The number of leases or tokens processed between pauses: less than a millisecond of work."""
 
 REST_S = 0.002
 
 
-async def make_way(turn: int) -> None:
-    """To be awaited for each of many, counted from 1: rests after every few. A request takes several turns of
-    the event loop. Were this work there again in each of them, the request would wait for as many pieces of it."""
-    if turn % PIECE == 0:
+async def make_way(index: int) -> None:
+    """Sleep after every few items. Await this for each item, counting from 1.
+
+    Yielding would not be enough: a request spans several event loop iterations and would be delayed in each.
+    """
+    if index % PIECE == 0:
         await asyncio.sleep(REST_S)

@@ -1,4 +1,4 @@
-"""What the request path carries and is bounded by: the call under way, what was decided about it, the limits."""
+"""The state of a request in flight, the result of its admission, and the limits of the request path."""
 
 from __future__ import annotations
 
@@ -31,22 +31,27 @@ _STORING = (Operation.CREATE, Operation.UPDATE, Operation.PATCH)
 
 
 class Forwarder(Protocol):
-    """The way to another node's core."""
+    """Forwards requests to another node's core."""
 
     async def forward(self, leader_id: str, request: Request, *, action: bool = False) -> Response:
-        """Have a node handle a request. Raises what it raised; Unavailable itself when the request was certainly not
-        delivered; OutcomeUnknown when it may have been. action: whether it is an action."""
+        """Send a request to another node and return its response or raise its error.
+
+        Raises Unavailable (that exact class) if the request was certainly not delivered, and OutcomeUnknown if it may
+        have been. action: whether the request is an action.
+        """
         ...
 
 
 @dataclass(frozen=True)
 class Limits:
-    """in_flight_max: requests handled at once.
-    writes_max: writes among them that hold or wait for an object.
-    waiters_max: writes that wait for one object.
+    """Limits of the request path.
+
+    in_flight_max: concurrent requests.
+    writes_max: concurrent writes that hold or wait for an object lock.
+    waiters_max: writes that wait for the same object.
     attempts_max: evaluations of a request that keeps conflicting.
-    hand_over_s: how long a follower waits for a sealed leader to hand leadership on.
-    pause_s_min, pause_s_max: the ceiling of the first and of the longest pause between two attempts.
+    hand_over_s: how long a follower waits for a sealed leader to transfer leadership.
+    pause_s_min, pause_s_max: the initial and the maximum backoff between attempts.
     """
 
     in_flight_max: int = 8192
@@ -59,7 +64,7 @@ class Limits:
 
 
 class Admitted(msgspec.Struct, frozen=True):
-    """A request whose token is known and whose policies allow it."""
+    """An authenticated, routed and authorized request."""
 
     known: Known
     route: Route
@@ -67,7 +72,7 @@ class Admitted(msgspec.Struct, frozen=True):
 
     @property
     def stores(self) -> bool:
-        """Whether it has a secret engine, or the token's cubbyhole, keep more."""
+        """Whether the request adds data to a secrets engine or to the token's cubbyhole."""
         spec, mount = self.route.path_spec, self.route.mount
         own = spec.own or (mount is not None and mount.kind is Kind.SECRET)
         return own and not self.route.spec.frees and self.context.operation in _STORING
@@ -77,8 +82,12 @@ class Admitted(msgspec.Struct, frozen=True):
 
 
 class Intent(Redacted, frozen=True):
-    """What a request is to do outside. lease: the id of the lease that its answer asks for, if any. context: what the
-    act is given. wrap: keeps the answer wrapped, where that is asked for."""
+    """A request's pending external side effect.
+
+    lease: the id of the lease that the response requests, if any.
+    context: passed to the side effect.
+    wrap: wraps the final response, if wrapping was requested.
+    """
 
     act: Act
     admitted: Admitted
@@ -88,17 +97,26 @@ class Intent(Redacted, frozen=True):
 
 
 class Call:
-    """One request under way. committed: whether it has taken effect. unauthenticated: served by
-    `Core.serve_unauthenticated`. open: whether no token is asked for, as the mount table has it. place: the namespace
-    that it belongs to, as far as that is known. guarded: whether network rules have a say in it. begun: the transaction
-    in which its rate limits were looked up. found: what serves its path, or why nothing does, as it was evaluated last,
-    and mounts: those of its namespace then. alias: the mount's accessor and the name that a login is tried under, once
-    that is known. refused: whether its handler refused who asks when it ran last. noted: whether what a network rule
-    said of it has been counted. now: when a decision was found for it. reservation: the lease that it is to be given.
-    intent: what the request does outside once it is committed, as it was evaluated last.
-    settled: what a request that is done now has waited for; None for every other.
-    own_id: whether this node generated the request id, so that no client will retry under it.
-    ignored, mount_type: what a lenient request learns of members that were left out, and of the mount."""
+    """The mutable state of one request in flight.
+
+    alias: the mount accessor and the name of a login attempt, once known.
+    begun: the transaction in which rate limits were looked up, for reuse.
+    committed: the write has taken effect.
+    found: the matched path or the routing error, from the latest evaluation.
+    guarded: network rules apply to the request.
+    ignored, mount_type: the ignored parameters and the mount type, reported to a lenient request.
+    intent: the side effect to run after the commit, from the latest evaluation.
+    mounts: the namespace's mount table, from the latest evaluation.
+    noted: the network rule's result has been counted.
+    now: the time of the decision cache lookup.
+    open: the matched path requires no token.
+    own_id: this node generated the request id, so no client will retry with it.
+    place: the request's namespace and the path within it, once resolved.
+    refused: the handler rejected the login in the latest evaluation.
+    reservation: the request's reservation under lease count quotas.
+    settled: the MFA proof or approval that the request has obtained, or None.
+    unauthenticated: the request is served by `Core.serve_unauthenticated`.
+    """
 
     __slots__ = (
         "_memo", "alias", "begun", "committed", "deadline", "found", "guarded", "ignored", "intent", "mount_type",
@@ -131,20 +149,22 @@ class Call:
         self._memo: Memo | None = None
 
     def compute(self, workers: WorkerPool) -> Memo:
-        """The expensive work of this request."""
+        """Return the runner that memoizes this request's expensive computations."""
         if self._memo is None:
             self._memo = Memo(workers)
         return self._memo
 
     def recorder(self, barrier: Barrier) -> Recorder | None:
-        """The record of the request's id; None when it has none."""
+        """Return the recorder for the request id, or None if there is no id."""
         request = self.request
         return None if request.request_id is None else Recorder(barrier, request.request_id, fingerprint(request))
 
     def guess(self) -> bytes:
-        """Names a login that was refused: the same for a request that is sent again, and for no other password. Empty
-        for a request without an id."""
-        named = self.request.request_id
-        if named is None:
+        """Return a key that identifies a login attempt, so that a retry is not counted as another failure.
+
+        The key differs for every password. It is empty for a request without an id.
+        """
+        request_id = self.request.request_id
+        if request_id is None:
             return b""
-        return named.client + named.sequence.to_bytes(8, "big") + fingerprint(self.request)
+        return request_id.client + request_id.sequence.to_bytes(8, "big") + fingerprint(self.request)

@@ -1,4 +1,4 @@
-"""What a handler is given beside its storage: who asks, for what, when, and what it may have done."""
+"""Builds a handler's inputs: its context (caller, parameters, time and services) and its storage view."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from holdfast.storage.transaction import Transaction
 
 
 class Contexts:
-    """See the module. workers, unauthenticated, outside: see `compute`."""
+    """Builds handler contexts. workers, unauthenticated, outside: the pools from which `compute` chooses."""
 
     def __init__(
         self,
@@ -52,12 +52,12 @@ class Contexts:
         call: Call,
         txn: Transaction,
         route: Route,
-        known: Known,
+        token: Known,
         *,
         auth_mounts: Container[str],
         elsewhere: AskElsewhere,
     ) -> HandlerContext:
-        """What the handler of a route is given."""
+        """Build the context for the handler of a route."""
         return HandlerContext(
             operation=call.request.operation,
             path=route.path,
@@ -66,7 +66,7 @@ class Contexts:
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
             options=route.options,
-            caller=known.caller,
+            caller=token.caller,
             wrap_ttl_s=call.request.wrap_ttl_s,
             scope=call.place.scope,
             remote_address=call.request.remote_address,
@@ -75,7 +75,7 @@ class Contexts:
             certificates=call.request.certificates,
             compute=self.compute(call, route),
             auth_mounts=auth_mounts,
-            allows=partial(self._allows, call.request, call.place.scope, txn, route, known),
+            allows=partial(self._allows, call.request, call.place.scope, txn, route, token),
             elsewhere=elsewhere,
             make_password=partial(password_by, txn, call.place.scope, self._runtime.random_bytes),
             longest_ttl_s=self._longest_ttl_s,
@@ -83,9 +83,9 @@ class Contexts:
             mount_max_ttl_s=route.mount.config.max_lease_ttl_s if route.mount else 0,
         )
 
-    def again(
+    def from_cached(
         self,
-        kept: CachedDecision,
+        cached: CachedDecision,
         request: Request,
         txn: Transaction,
         *,
@@ -94,9 +94,9 @@ class Contexts:
         elsewhere: AskElsewhere,
         compute: Compute | None = None,
     ) -> HandlerContext:
-        """What the handler of a request is given that was decided on before."""
-        known, route, context = kept.admitted.known, kept.admitted.route, kept.admitted.context
-        scope = kept.place.scope
+        """Build a handler context from a cached decision."""
+        token, route, context = cached.admitted.known, cached.admitted.route, cached.admitted.context
+        scope = cached.place.scope
         return msgspec.structs.replace(
             context,
             data=data,
@@ -106,14 +106,13 @@ class Contexts:
             sorted_lists=request.lenient,
             certificates=request.certificates,
             compute=compute or Memo(self._workers),
-            allows=partial(self._allows, request, scope, txn, route, known),
+            allows=partial(self._allows, request, scope, txn, route, token),
             elsewhere=elsewhere,
             make_password=partial(password_by, txn, scope, self._runtime.random_bytes),
         )
 
     def compute(self, call: Call, route: Route) -> Compute:
-        """How a handler has expensive work done: by the workers for those with a token, for those without, or for what
-        waits for other servers."""
+        """Choose the handler's worker pool: one each for external calls, unauthenticated and authenticated requests."""
         if route.spec.asks_outside:
             return call.compute(self._outside)
         return call.compute(self._unauthenticated if call.open else self._workers)
@@ -124,30 +123,29 @@ class Contexts:
         scope: Scope,
         txn: Transaction,
         route: Route,
-        known: Known,
+        token: Known,
         operation: Operation,
         path: str,
     ) -> bool:
-        """Whether the caller could do something else in the same mount. See HandlerContext."""
-        asked = msgspec.structs.replace(request, operation=operation, data={}, wrap_ttl_s=0)
+        """Return whether the caller may perform another operation in the same mount (`HandlerContext.allows`)."""
+        other = msgspec.structs.replace(request, operation=operation, data={}, wrap_ttl_s=0)
         place = Place(scope, route.mount_path + path)
-        wanted = access_request(asked, place, known, operation, now=self._runtime.now())
-        return (await self._policy.decide(txn, known, wanted)).allowed
+        access = access_request(other, place, token, operation, now=self._runtime.now())
+        return (await self._policy.decide(txn, token, access)).allowed
 
 
 def access_request(
     request: Request,
     place: Place,
-    known: Known,
+    token: Known,
     operation: Operation,
     *,
     sudo: bool = False,
     now: datetime | None = None,
     settled: bool = False,
 ) -> AccessRequest:
-    """What the policies are asked: the path relative to the token's namespace. A list is one of a path that ends in
-    "/", as Vault's are."""
-    path = place.scope.path.removeprefix(known.scope.path) + place.path
+    """Build a policy query. The path is relative to the token's namespace; as in Vault, a list path ends in "/"."""
+    path = place.scope.path.removeprefix(token.scope.path) + place.path
     if operation is Operation.LIST:
         path = path.removesuffix("/") + "/"
     wrap_s = request.wrap_ttl_s or None
@@ -155,5 +153,5 @@ def access_request(
 
 
 def view_of(txn: Transaction, route: Route) -> StorageView:
-    """The storage that a handler is given."""
+    """Return the storage view for the handler of a route."""
     return txn if route.path_spec.tree else txn.view(route.view_prefix)

@@ -1,4 +1,4 @@
-"""How long a request may still take, the time in which the machine was suspended included."""
+"""Request deadlines, which also count time during which the machine was suspended."""
 
 from __future__ import annotations
 
@@ -14,19 +14,22 @@ from holdfast.proto.errors import InvalidArgument, Unavailable
 T = TypeVar("T")
 
 TIMEOUT_S_MAX = 90.0
-"""The longest that a request may take, in seconds; a longer timeout is cut to it."""
+"""The maximum request timeout in seconds. Longer timeouts are capped."""
 
 
 class Deadline:
-    """A moment. `at`: the same on the event loop's clock, for its timers; that clock stands while the machine is
-    suspended. `sent`: whether a proposal is out whose outcome is not known yet."""
+    """The time by which a request must finish.
+
+    at: the deadline on the event loop's clock, for timers. That clock stops while the machine is suspended.
+    sent: whether a proposal with an unknown outcome is in flight.
+    """
 
     __slots__ = ("_clock", "_ends_at", "at", "sent")
 
     def __init__(self, timeout_s: float, clock: Callable[[], float] = elapsed_s) -> None:
-        """Raises InvalidArgument when `timeout_s` is not above 0."""
+        """Raise InvalidArgument unless `timeout_s` is positive."""
         if math.isnan(timeout_s) or timeout_s <= 0:
-            raise InvalidArgument("the timeout must be above 0 seconds", field="timeout")
+            raise InvalidArgument("the timeout must be greater than 0 seconds", field="timeout")
         timeout_s = min(timeout_s, TIMEOUT_S_MAX)
         self._clock = clock
         self._ends_at = clock() + timeout_s
@@ -34,10 +37,10 @@ class Deadline:
         self.sent = False
 
     def remaining_s(self) -> float:
-        """Seconds left, above 0. Raises Unavailable when there are none."""
+        """Return the remaining seconds. Raises Unavailable if the deadline has passed."""
         remaining = self._ends_at - self._clock()
         if remaining <= 0:
-            raise Unavailable("the deadline passed before anything was changed: try again, or allow more time")
+            raise Unavailable("the deadline passed before anything was changed: retry, or increase the timeout")
         return remaining
 
     async def within(
@@ -46,19 +49,22 @@ class Deadline:
         overdue: Callable[[], bool] = lambda: False,
         alarms: Alarms | None = None,
     ) -> T:
-        """Do the work, and end it when the moment comes: raises TimeoutError then. overdue: whether something else
-        on the event loop goes first; the work lets it, at each of its steps. alarms: shared with other work.
+        """Await `work`. At the deadline, cancel it and raise TimeoutError.
 
-        Work that waits for nothing, as most reads, is done without an alarm."""
+        Work that never suspends, like most reads, does not need a timer.
+
+        overdue: returns whether a more urgent task is waiting. If so, the work yields before each of its steps.
+        alarms: timers shared with other requests.
+        """
         if overdue():
-            await _stand_back(work, overdue)
+            await _yield_while_overdue(work, overdue)
         try:
             waits_for = work.send(None)
         except StopIteration as done:
             result: T = done.value
             return result
         task, alarms, passed = asyncio.current_task(), alarms or Alarms(), False
-        assert task is not None, "only a task waits"
+        assert task is not None, "must be awaited in a task"
         cancelled_before = task.cancelling()
 
         def end() -> None:
@@ -68,9 +74,9 @@ class Deadline:
 
         alarms.set(end, self.at)
         try:
-            return await _Rest(work, waits_for, overdue)
+            return await _Remainder(work, waits_for, overdue)
         except asyncio.CancelledError:
-            if passed and task.cancelling() <= cancelled_before + 1:  # nobody else has cancelled it besides
+            if passed and task.cancelling() <= cancelled_before + 1:  # not also cancelled from outside
                 raise TimeoutError from None
             raise
         finally:
@@ -79,7 +85,7 @@ class Deadline:
                 task.uncancel()
 
 
-async def _stand_back(work: Coroutine[Any, Any, T], overdue: Callable[[], bool]) -> None:
+async def _yield_while_overdue(work: Coroutine[Any, Any, T], overdue: Callable[[], bool]) -> None:
     try:
         for _ in iter(overdue, False):
             await asyncio.sleep(0)
@@ -88,8 +94,8 @@ async def _stand_back(work: Coroutine[Any, Any, T], overdue: Callable[[], bool])
         raise
 
 
-class _Rest(Generic[T]):
-    """What is left of a coroutine after its first step. waits_for: what that step gave to the event loop."""
+class _Remainder(Generic[T]):
+    """The remainder of a coroutine after its first step. waits_for: the value that this step yielded."""
 
     __slots__ = ("_overdue", "_waits_for", "_work")
 
@@ -103,13 +109,13 @@ class _Rest(Generic[T]):
         try:
             while True:
                 try:
-                    given = yield waits_for
+                    sent = yield waits_for
                     while self._overdue():
-                        yield None  # until the next turn
+                        yield None  # resume in the next event loop iteration
                 except BaseException as error:  # noqa: BLE001 - a cancellation, most likely; the work decides
                     waits_for = self._work.throw(error)
                 else:
-                    waits_for = self._work.send(given)
+                    waits_for = self._work.send(sent)
         except StopIteration as done:
             result: T = done.value
             return result

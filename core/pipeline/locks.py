@@ -1,6 +1,6 @@
-"""Locks by name: requests that change one object wait for each other instead of conflicting.
+"""Keyed locks, so that writes to one object queue instead of conflicting.
 
-Fair (first come, first served) and bounded. Advice only: what keeps writes apart is their preconditions.
+The locks are FIFO and bounded. They are advisory: transaction preconditions provide the isolation.
 """
 
 from __future__ import annotations
@@ -13,56 +13,58 @@ from holdfast.proto.errors import Overloaded
 
 
 class KeyedLocks:
-    """waiters_max: how many may wait for one name. total_max: how many may hold and wait, over all names."""
+    """A set of named locks. waiters_max: the limit of waiters per name. total_max: of all holders and waiters."""
 
     def __init__(self, *, waiters_max: int, total_max: int) -> None:
         self._waiters_max = waiters_max
         self._total_max = total_max
         self._total = 0
         self._held: dict[str, deque[asyncio.Future[None]]] = {}
-        """Who waits for each name that is held, in order."""
+        """The queue of waiters for each held name."""
 
     def hold(self, name: str) -> AbstractAsyncContextManager[None]:
-        """Wait for the lock and hold it. Raises Overloaded at once when too many wait already."""
+        """Return a context manager that holds the lock. Raises Overloaded immediately if the queue is full."""
         return _Hold(self, name)
 
     async def acquire(self, name: str) -> None:
-        """See `hold`. Whoever gets the lock calls `release`."""
+        """Acquire the lock, or raise Overloaded if the queue is full. The caller must call `release`."""
         waiting = self._held.get(name)
         if waiting is not None and len(waiting) >= self._waiters_max:
-            raise Overloaded("too many requests wait for this object: spread the writes or back off")
+            raise Overloaded(
+                "too many requests are waiting for this object: spread the writes over more objects or back off"
+            )
         if self._total >= self._total_max:
-            raise Overloaded("too many writes are under way on this node: back off")
+            raise Overloaded("too many writes are in progress on this node: back off and retry")
         self._total += 1
         if waiting is None:
             self._held[name] = deque()
             return
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        waiting.append(turn)
+        waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        waiting.append(waiter)
         try:
-            await turn
+            await waiter
         except asyncio.CancelledError:
-            if turn.cancelled():
+            if waiter.cancelled():
                 self._total -= 1
                 with suppress(ValueError):
-                    waiting.remove(turn)
-            else:  # the lock was handed over in the same turn of the event loop
+                    waiting.remove(waiter)
+            else:  # the lock was granted in the same event loop iteration
                 self.release(name)
             raise
 
     def release(self, name: str) -> None:
-        """Hand the lock to who waits longest."""
+        """Pass the lock to the first waiter."""
         self._total -= 1
         waiting = self._held[name]
         while waiting:
-            turn = waiting.popleft()
-            if not turn.done():
-                turn.set_result(None)
+            waiter = waiting.popleft()
+            if not waiter.done():
+                waiter.set_result(None)
                 return
         del self._held[name]
 
     def __len__(self) -> int:
-        """How many names are held or waited for."""
+        """Return the number of names that are held."""
         return len(self._held)
 
 

@@ -1,5 +1,7 @@
-"""Carries out actions (`plugin/actions.py`): on the right node, once, after token, policy and the audit of the
-decision, and with their outcome recorded before anybody is answered.
+"""Runs actions (`plugin/actions.py`): operations on a node, such as sealing, that cannot run in a transaction.
+
+An action runs once, on the appropriate node, after it is authorized and audited. Its outcome is audited before the
+response is sent.
 """
 
 from __future__ import annotations
@@ -45,40 +47,45 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
 STRANGERS_PER_MINUTE, STRANGERS_PER_ADDRESS = 120, 60
-"""How many requests without a token a node takes for what shares protect, and how many of them from one address, so
-that one machine cannot keep the holders of shares away: people give shares more slowly than that."""
+"""Per-minute limits on unauthenticated key share requests, in total and per address. The per-address limit stops one
+machine from locking out share holders. People submit shares far more slowly.
+"""
 
 BEGUN_MAX, KEPT_S = 256, 60.0
-"""How many answers are kept for who asks again under the same request id, and for how long."""
+"""The number of responses that are cached for retries with the same request id, and their lifetime in seconds."""
 
 NOBODY = Caller()
-_ROOT_ONLY = "nodes are operated from the root namespace: send the request without a namespace"
+_ROOT_ONLY = "node operations are available only in the root namespace: send the request without a namespace"
 
 _log = structlog.stdlib.get_logger(__name__)
 
 Decide = Callable[[Call], Awaitable[Caller]]
-"""Who asks; raises what refuses them."""
+"""Authorizes a call and returns the caller, or raises the denial."""
 
 Audited = Callable[[Call, Coroutine[Any, Any, Known]], Awaitable[Known]]
-"""Waits for a decision within the call's deadline, and records a refusal."""
+"""Awaits an authorization within the call's deadline, and audits a denial."""
 
 T = TypeVar("T")
 
 
 class Waits(FailedPrecondition):
-    """What is no write has to be approved first. answer: the wrapping token, for who can be given one."""
+    """An action or stream requires approval. answer: the response with the wrapping token, if it can be returned."""
 
-    def __init__(self, answer: Response) -> None:
+    def __init__(self, response: Response) -> None:
         super().__init__(
-            "this takes the approval of others, and what comes as a stream cannot wait for it: ask for a token that"
-            " may do it, by a role that takes approval"
+            "this operation requires approval, which a streaming request cannot wait for: use a token that is"
+            " allowed to perform it, created from a role that requires approval"
         )
-        self.answer = answer
+        self.answer = response
 
 
 class Actions:
-    """See the module. accept: makes a call of a request, or refuses what is malformed. write: has the leader serve one.
-    gate: the open barrier; raises Uninitialized or Sealed."""
+    """Authorizes, deduplicates, runs and audits actions.
+
+    accept: validates a request and creates its call.
+    write: serves a call on the leader.
+    gate: returns the open barrier; raises Uninitialized or Sealed.
+    """
 
     def __init__(
         self,
@@ -105,83 +112,91 @@ class Actions:
         self._unauthenticated: deque[tuple[float, str]] = deque()
         self._begun: dict[tuple[bytes, int, bytes], asyncio.Task[Response]] = {}
         self.check_tokens: Callable[[], None] | None = None
-        """Raises while this node cannot know the tokens of its cluster; None while it can."""
+        """Raises while this node's token data is unusable; otherwise None."""
 
     async def handle(self, request: Request, declared: DeclaredAction) -> Response:
-        """Have the action done that a request asks for. Raises what it raises; NoLeader when nobody leads. What raises
-        OutcomeUnknown has been done, or may have been; after anything else that is no fault of the action itself,
-        nothing was done."""
+        """Run the requested action. Raises the action's errors, and NoLeader.
+
+        After OutcomeUnknown the action may have run. After any other error that does not come from the action itself,
+        it has not run.
+        """
         action = declared.action
         if request.wrap_ttl_s:
-            raise Unimplemented("the answer to what operates a node cannot be wrapped: ask for it as it is")
+            raise Unimplemented(
+                "the response of a node operation cannot be wrapped: send the request without a wrap TTL"
+            )
         if action.guard is not Guard.TOKEN:
             request = msgspec.structs.replace(request, token="")
         if action.guard is not Guard.NOTHING and canonical(request.namespace):
             raise Unimplemented(_ROOT_ONLY)
         if request.forwarded_by and not action.on_leader:
-            raise Unimplemented("this is about the node that is asked: ask that one, once it has been upgraded")
+            raise Unimplemented(
+                "this operation applies to the node that receives it: upgrade that node, then send the request to"
+                " it again"
+            )
         try:
             if action.on_leader and not self._consensus.leads():
-                return await self._forwarded(request)
-            return await self._once(request, declared)
+                return await self._forward(request)
+            return await self._run_once(request, declared)
         except NotLeader as error:
             if request.forwarded_by:
                 raise
-            raise NoLeader("leadership is changing hands; try again") from error
+            raise NoLeader("a leader change is in progress: retry the request") from error
 
-    async def _forwarded(self, request: Request) -> Response:
+    async def _forward(self, request: Request) -> Response:
         status = self._consensus.status()
         if request.forwarded_by:
-            raise NotLeader("this node does not lead (any more)", details={"leader_id": status.leader_id})
+            raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         if not status.leader_id:
-            raise NoLeader("no leader is known at the moment; try again") if status.peers else not_joined()
+            raise NoLeader("no leader is currently known: retry the request") if status.peers else not_joined()
         forwarded = msgspec.structs.replace(request, forwarded_by=self._node_id)
         return await self._forwarder.forward(status.leader_id, forwarded, action=True)
 
-    async def _once(self, request: Request, declared: DeclaredAction) -> Response:
-        """Do it; or, when it comes again under its id, give the answer of the first time, which may be under way. So a
-        client that waited too shortly, or lost the answer, has it done once. A refusal is no answer. Nothing is kept of
-        what anybody may do as often as they like."""
+    async def _run_once(self, request: Request, declared: DeclaredAction) -> Response:
+        """Run an action, or join an earlier attempt with the same request id, so that retries are idempotent.
+
+        Errors are not cached, nor are the responses of unauthenticated actions that are safe to repeat.
+        """
         guard = declared.action.guard
         unauthenticated = guard is Guard.NOTHING and not declared.action.on_leader
         if request.request_id is None or not request.operation.writes or unauthenticated:
-            return await self._done(request, declared)
+            return await self._execute(request, declared)
         if (begun := self.begun(request)) is None:
-            begun = self._begin(request, self._done(request, declared))
-        elif guard is Guard.TOKEN:  # which may have been revoked since
-            async with self._recorded(request, self._decision(declared, asks=False)):
+            begun = self._begin(request, self._execute(request, declared))
+        elif guard is Guard.TOKEN:  # the token may have been revoked since
+            async with self._audit_outcome(request, self._decision(declared, asks=False)):
                 return await asyncio.shield(begun)
         return await asyncio.shield(begun)
 
     def begun(self, request: Request) -> asyncio.Task[Response] | None:
-        """What was begun for the same request, under its id."""
+        """Return the task of an earlier attempt with the same request id, if any."""
         if not self._begun or request.request_id is None or request.leave:
             return None
         return self._begun.get(_key(request))
 
     async def repeated(self, call: Call, begun: asyncio.Task[Response]) -> Response:
-        """The answer of an action that was unwrapped, for who asks again and has a valid token still."""
+        """Return the response of an approved action to a retry, provided that its token is still valid."""
         await self._committer.up_to_date(call, self._admission.identify)
         return await asyncio.shield(begun)
 
     async def resume(self, request: Request, response: Response) -> Response:
-        """Do the action that a request has unwrapped, which the leader says may be done now: on the leader, or on the
-        node that was asked."""
+        """Run an approved action that `request` has unwrapped, on the leader or on the node that received
+        the request."""
         waiting = decoded(response.granted)
-        asked = waiting.request(request)
-        declared = self._admission.router.action(asked)
-        assert declared is not None, "the leader has found it"
+        approved = waiting.request(request)
+        declared = self._admission.router.action(approved)
+        assert declared is not None, "the leader has already routed this action"
         if request.forwarded_by and not declared.action.on_leader:
             return response
-        work = self._done(asked, declared, waiting)
+        work = self._execute(approved, declared, waiting)
         return await (work if request.request_id is None else asyncio.shield(self._begin(request, work)))
 
     def _begin(self, request: Request, work: Coroutine[Any, Any, Response]) -> asyncio.Task[Response]:
-        """Have it done, whoever goes on waiting, and keep the answer for a while."""
+        """Start an action as a task that outlives its caller, and cache its response for retries."""
         key = _key(request)
         if len(self._begun) >= BEGUN_MAX:
             work.close()
-            raise Overloaded("too many nodes and keys are operated at once: try again in a minute")
+            raise Overloaded("too many node and key operations are in progress: retry in a minute")
         loop = asyncio.get_running_loop()
 
         def ended(task: asyncio.Task[Response]) -> None:
@@ -195,19 +210,19 @@ class Actions:
         task.add_done_callback(ended)
         return task
 
-    async def _done(self, request: Request, declared: DeclaredAction, waited: Waiting | None = None) -> Response:
-        action, shown, response = declared.action, request, None
+    async def _execute(self, request: Request, declared: DeclaredAction, waited: Waiting | None = None) -> Response:
+        action, audited, response = declared.action, request, None
         if action.guard is Guard.NOTHING:
             return await self._run(request, declared, NOBODY)
         decide = self._decision(declared, waited=waited)
         if action.guard is Guard.SHARES:
-            decide = self._unasked
-            self._let_in(request.remote_address)
-            hidden = {name for name, member in declared.members.items() if member.secret}
-            known = {name: value for name, value in request.data.items() if name not in hidden}
-            shown = msgspec.structs.replace(request, data=known)  # shares are not recorded, not even hashed
+            decide = self._audit_unauthenticated
+            self._limit_unauthenticated(request.remote_address)
+            secret_names = {name for name, field in declared.members.items() if field.secret}
+            known = {name: value for name, value in request.data.items() if name not in secret_names}
+            audited = msgspec.structs.replace(request, data=known)  # never audit key shares, even as hashes
         try:
-            async with self._recorded(shown, decide) as caller:
+            async with self._audit_outcome(audited, decide) as caller:
                 response = await self._run(request, declared, caller)
         except Waits as waits:
             return waits.answer
@@ -218,7 +233,7 @@ class Actions:
         return response
 
     def _decision(self, declared: DeclaredAction, *, asks: bool = True, waited: Waiting | None = None) -> Decide:
-        return partial(self._permitted, action=declared.action, sudo=declared.sudo, asks=asks, waited=waited)
+        return partial(self._authorize, action=declared.action, sudo=declared.sudo, asks=asks, waited=waited)
 
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
         data, ignored = members_of(request, declared.members)
@@ -226,28 +241,31 @@ class Actions:
         return msgspec.structs.replace(response, warnings=(*response.warnings, *ignoring(ignored)))
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
-        """Do the body, on this node, if the request's token has `sudo` for it; its outcome is recorded before anybody
-        is answered. For what answers with a stream. asks: whether codes are asked for where a rule wants them; else
-        what comes after this sees to them.
+        """Return a context manager that requires `sudo` for the request and audits the outcome of its body.
 
-        Raises Unauthenticated, PermissionDenied and what else a decision raises. AuditFailed means that nothing was
-        done; what was done and could not be recorded is OutcomeUnknown."""
-        return self._recorded(request, partial(self._permitted, asks=asks))
+        Used for streaming operations on this node. asks: whether to enforce MFA here; otherwise a later step must.
 
-    async def with_leave(self, call: Call, decide: Callable[[], Awaitable[T]]) -> T:
-        """Decide on what is no write; where a rule wants codes, have them count, and decide again. Raises Waits where
-        one wants approval."""
+        Raises Unauthenticated, PermissionDenied and other admission errors. AuditFailed means that nothing was done.
+        OutcomeUnknown means that the body ran but could not be audited.
+        """
+        return self._audit_outcome(request, partial(self._authorize, asks=asks))
+
+    async def with_authorization(self, call: Call, decide: Callable[[], Awaitable[T]]) -> T:
+        """Authorize an action or stream. If a policy requires MFA, verify the codes in a write and authorize again.
+
+        Raises Waits if a policy requires approval.
+        """
         try:
             return await decide()
         except NeedsLeave as needed:
-            answer = await self._write(self._accept(msgspec.structs.replace(call.request, leave=True)))
-            if answer.wrap_info is not None:
-                raise Waits(answer) from None
+            response = await self._write(self._accept(msgspec.structs.replace(call.request, leave=True)))
+            if response.wrap_info is not None:
+                raise Waits(response) from None
             call.settled = needed.proven
         return await decide()
 
     @asynccontextmanager
-    async def _recorded(self, request: Request, decide: Decide) -> AsyncIterator[Caller]:
+    async def _audit_outcome(self, request: Request, decide: Decide) -> AsyncIterator[Caller]:
         call = self._accept(request)
         self._gate()
         caller = await decide(call)
@@ -266,16 +284,17 @@ class Actions:
             if not request.operation.writes:
                 raise
             raise OutcomeUnknown(
-                "it was done and no audit device recorded its outcome: see to the audit devices, then look at the state"
+                "the operation completed, but no audit device recorded its outcome: repair the audit devices,"
+                " then check the state"
             ) from None
 
-    async def _unasked(self, call: Call) -> Caller:
-        """No token is asked for; that somebody came is recorded."""
+    async def _audit_unauthenticated(self, call: Call) -> Caller:
+        """Audit a request that requires no token."""
         await call.trail.prepare(self._committer.transaction())
         await call.trail.decision()
         return NOBODY
 
-    async def _permitted(
+    async def _authorize(
         self,
         call: Call,
         *,
@@ -284,15 +303,17 @@ class Actions:
         asks: bool = True,
         waited: Waiting | None = None,
     ) -> Caller:
-        """Who asks, if token and policies allow it; that they did is recorded. waited: what it was until now. asks: see
-        `allowed`."""
+        """Authorize and audit a request, and return the caller.
+
+        waited: the approved request, if any. asks: whether to enforce MFA and approval here.
+        """
         if self.check_tokens is not None:
             self.check_tokens()
 
         async def decide(call: Call, txn: Transaction) -> Known:
             known = await self._admission.identify(call, txn)
             if known.entry.num_uses:
-                raise PermissionDenied("a token with a limited number of uses is no token for operating nodes")
+                raise PermissionDenied("a token with a use limit cannot be used for node operations")
             operation = call.request.operation
             operation = Operation.UPDATE if operation is Operation.CREATE else operation
             decisions = await self._admission.decisions(call, txn, known, operation, sudo=sudo, action=action)
@@ -306,25 +327,25 @@ class Actions:
         call.settled = waited
         if action is None or not action.alone:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
-        known = await self.with_leave(call, lambda: self._audited(call, self._committer.current(call, decide)))
+        known = await self.with_authorization(call, lambda: self._audited(call, self._committer.current(call, decide)))
         return known.caller
 
-    def _let_in(self, remote_address: str) -> None:
-        """Raise Overloaded when unauthenticated clients ask more often than people would."""
+    def _limit_unauthenticated(self, remote_address: str) -> None:
+        """Raise Overloaded if unauthenticated clients exceed the rate limit for key ceremonies."""
         now, host = asyncio.get_running_loop().time(), remote_address.rpartition(":")[0]
         while self._unauthenticated and now - self._unauthenticated[0][0] > 60:
             self._unauthenticated.popleft()
-        own = sum(name == host for _, name in self._unauthenticated)
-        if own >= STRANGERS_PER_ADDRESS or len(self._unauthenticated) >= STRANGERS_PER_MINUTE:
+        from_host = sum(name == host for _, name in self._unauthenticated)
+        if from_host >= STRANGERS_PER_ADDRESS or len(self._unauthenticated) >= STRANGERS_PER_MINUTE:
             raise Overloaded(
-                f"the leader takes {STRANGERS_PER_ADDRESS} calls of key ceremonies a minute from one address, and"
-                f" {STRANGERS_PER_MINUTE} together",
+                f"too many key ceremony requests: the limit is {STRANGERS_PER_ADDRESS} a minute per address"
+                f" and {STRANGERS_PER_MINUTE} in total",
                 retry_after_ms=5000,
             )
         self._unauthenticated.append((now, host))
 
     def forget(self) -> None:
-        """Drop the answers that are kept. To be called when the node is sealed."""
+        """Clear the cached responses. Call this when the node is sealed."""
         for key in [key for key, task in self._begun.items() if task.done()]:
             del self._begun[key]
 
@@ -335,7 +356,8 @@ def _key(request: Request) -> tuple[bytes, int, bytes]:
 
 
 def not_joined() -> Uninitialized:
-    """What a node answers that no cluster has let in yet. It must not send the caller to make new keys."""
+    """Return the error for a node that has not joined a cluster. It must not suggest initializing a new one."""
     return Uninitialized(
-        "this node belongs to no cluster yet: add it with `holdfast operator raft join`, asked of a node that is in one"
+        "this node has not joined a cluster yet: add it by running `holdfast operator raft join` against a"
+        " cluster member"
     )

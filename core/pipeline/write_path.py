@@ -1,5 +1,8 @@
-"""What a write is on the leader: decided on, evaluated in its turn, and proposed until nothing comes in between. One
-that is refused takes a use of its token, and counts as a guess if it was a login."""
+"""The write path on the leader: authorize, take the object's lock, then evaluate and propose until there is no
+conflict.
+
+A rejected write still consumes a token use, and a rejected login counts toward the user lockout.
+"""
 
 from __future__ import annotations
 
@@ -36,16 +39,16 @@ from holdfast.storage.transaction import Transaction
 
 log = structlog.stdlib.get_logger(__name__)
 
-_DECIDED_AGO_MAX = timedelta(seconds=1)
-"""A write that waited longer for its turn is decided on again, by the time that it is then."""
+_DECISION_AGE_MAX = timedelta(seconds=1)
+"""A write that waited longer for its lock is authorized again, at the current time."""
 
 
 REFUSED_BY = "refused_by"
-"""Names, in the details of an Unauthenticated about who logs in and not about a token, the type of the auth method."""
+"""The error detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
 
 
 class Writes:
-    """See the module. check_room: raises NoSpace when secret engines are to store nothing more."""
+    """Commits writes on the leader. check_room: raises NoSpace when secrets engines must not store more data."""
 
     def __init__(
         self,
@@ -70,24 +73,24 @@ class Writes:
         self._nameless = LoginThrottle(of_mount_max=NAMELESS_OF_MOUNT_MAX, total_max=NAMELESS_MAX)
 
     def forget(self) -> None:
-        """Drop what was counted."""
+        """Reset the counts of failed logins."""
         self._failed_logins.forget()
 
     async def commit(self, call: Call) -> Response:
-        """Commit what the request does. A refusal takes a use of a token that has a limited number of them, as well."""
+        """Commit a request. If its token has a use limit, a rejected request also consumes a use."""
         if call.request.request_id is not None:
             await self._acting.earlier(call)
         try:
-            response = await self._evaluated(call)
+            response = await self._authorize_and_commit(call)
         except (Unavailable, OutcomeUnknown, Fatal):
             raise
         except HoldfastError as error:
             if call.trail.token is not None and call.trail.token.num_uses:
-                await self._take_a_use(call)
+                await self._consume_use(call)
             if isinstance(error, LoginRefused):
                 method = error.details[REFUSED_BY]
-                asked = {"id": call.request.id, "remote_address": call.request.remote_address}
-                log.info("login_refused", method=method, reason=error.why, **asked)
+                effective = {"id": call.request.id, "remote_address": call.request.remote_address}
+                log.info("login_refused", method=method, reason=error.why, **effective)
             if isinstance(error, Unauthenticated | PermissionDenied):
                 await self._lock_out(call)
             raise
@@ -96,8 +99,10 @@ class Writes:
         return response if call.intent is None else await self._acting.act(call, call.intent, response)
 
     async def _lock_out(self, call: Call) -> None:
-        """Record a lock when too many logins have failed under a name. One that cannot be recorded holds on this node,
-        and is recorded with the next attempt."""
+        """Store a user lockout after too many failed logins.
+
+        If the write fails, the lockout still applies on this node and is stored at the next attempt.
+        """
         alias, now = call.alias, self._runtime.now()
         if alias is None or not self._failed_logins.reached(*alias, now.timestamp()):
             return
@@ -108,57 +113,60 @@ class Writes:
         await self._committer.commit_change(call, lock)
         self._failed_logins.clear(*alias)
 
-    async def _take_a_use(self, call: Call) -> None:
+    async def _consume_use(self, call: Call) -> None:
         async def take(call: Call, txn: Transaction) -> None:
             await _use(txn, await self._admission.recognize(call, txn))
 
         await self._committer.commit_change(call, take)
 
-    async def _evaluated(self, call: Call) -> Response:
-        """Decide, then evaluate and propose until a proposal does not conflict.
+    async def _authorize_and_commit(self, call: Call) -> Response:
+        """Authorize, then evaluate and propose until a proposal does not conflict.
 
-        The audit devices take the decision while the request is evaluated, which changes nothing. They have it before
-        anything is proposed or refused, and before others are asked or strangers served."""
-        limited, call.begun = call.begun, None
-        begun, (admitted, meets) = await self._committer.evaluate_optimistically(call, self._admit, limited)
+        The request's audit entry is written concurrently with the evaluation, which changes nothing. It is complete
+        before anything is proposed or rejected, and before a handler calls an external server or serves an
+        unauthenticated client.
+        """
+        first_txn, call.begun = call.begun, None
+        begun, (admitted, lock_key) = await self._committer.evaluate_optimistically(call, self._admit, first_txn)
         call.trail.begin_decision()
         if call.open or admitted.route.spec.asks_outside:
             await call.trail.decision()
 
         async def evaluate(call: Call, txn: Transaction) -> Response:
-            asked = admitted
+            effective = admitted
             if txn is not begun:
-                asked = await self._admission.admit(call, txn)
+                effective = await self._admission.admit(call, txn)
             try:
-                response = await self._evaluate(call, txn, asked)
+                response = await self._evaluate(call, txn, effective)
             except HoldfastError:
                 await call.trail.decision()
                 raise
-            await call.trail.decision()  # which a device may be there for by now that was not before
+            await call.trail.decision()  # a device may have been enabled in the meantime
             return response
 
-        async with self._turn(call, admitted, meets, await self._canonical_alias(begun, admitted)):
+        async with self._lock_for(call, admitted, lock_key, await self._canonical_alias(begun, admitted)):
             try:
-                recent = self._runtime.now() - admitted.context.now < _DECIDED_AGO_MAX
+                recent = self._runtime.now() - admitted.context.now < _DECISION_AGE_MAX
                 return await self._committer.commit(
                     call, evaluate, begun=begun if recent else None, admit=self._admission.admit
                 )
             finally:
                 self._postprocessor.ended(call)
-                self._count_guess(call)
+                self._count_login_attempt(call)
 
     async def _admit(self, call: Call, txn: Transaction) -> tuple[Admitted, str]:
-        """The request, if it is allowed, and the object that it waits for; empty for none."""
+        """Admit a request. Also return the key of the lock that it needs, or "" for none."""
         admitted = await self._admission.admit(call, txn)
         route, in_turn = admitted.route, admitted.route.spec.in_turn
         if isinstance(in_turn, bool):
             return admitted, route.object_key if in_turn else ""
-        named = await in_turn(admitted.context, view_of(txn, route))
-        return admitted, f"{route.view_prefix}/{named}" if named else ""
+        object_name = await in_turn(admitted.context, view_of(txn, route))
+        return admitted, f"{route.view_prefix}/{object_name}" if object_name else ""
 
-    def _count_guess(self, call: Call) -> None:
-        """Count a login that was refused, however its request ended: who chose a deadline that passes between the
-        refusal and its answer would guess without end."""
+    def _count_login_attempt(self, call: Call) -> None:
+        """Count a failed login however its request ended. Otherwise a client could guess without limit by choosing a
+        deadline that passes between the rejection and the response.
+        """
         if call.alias is None:
             return
         if call.refused:
@@ -175,21 +183,28 @@ class Writes:
         async with self._login_throttle.acquire(route.mount.accessor, ""):
             return await route.spec.canonical_alias(admitted.context, view_of(txn, route))
 
-    def _turn(self, call: Call, admitted: Admitted, meets: str, canonical: str) -> AbstractAsyncContextManager[None]:
-        """Wait for the writes to the same object, or for the logins under the same name. What needs no token takes its
-        place among the attempts without a token, and none of a write. meets: the object; empty for none."""
+    def _lock_for(
+        self, call: Call, admitted: Admitted, lock_key: str, canonical: str
+    ) -> AbstractAsyncContextManager[None]:
+        """Return the lock for the written object or the login name.
+
+        Unauthenticated requests use a separate queue, so that they cannot crowd out writes. lock_key: "" for no object.
+        """
         route = admitted.route
         if route.spec.alias is None or route.mount is None:
             if call.open and not call.unauthenticated:
-                return self._nameless.acquire(route.view_prefix, meets)
-            return self._locks.hold(meets or f"{route.object_key}/{id(call)}")
+                return self._nameless.acquire(route.view_prefix, lock_key)
+            return self._locks.hold(lock_key or f"{route.object_key}/{id(call)}")
         accessor, alias = route.mount.accessor, canonical or route.spec.alias(admitted.context)
         call.alias = (accessor, alias) if alias and route.spec.lockout else None
         return self._login_throttle.acquire(accessor, alias)
 
     async def _evaluate(self, call: Call, txn: Transaction, admitted: Admitted) -> Response:
-        """What the request does. txn: has what admitted it among its preconditions, so that a token that is revoked
-        meanwhile makes the write conflict."""
+        """Run the handler and postprocess its response.
+
+        txn: includes the admission's reads as preconditions, so revoking the token concurrently makes the write
+            conflict.
+        """
         if admitted.stores:
             self._check_room()
         if call.alias is not None:
@@ -197,27 +212,27 @@ class Writes:
             await lockout.check(view, *call.alias, self._runtime.now(), self._failed_logins)
         call.refused = False
         try:
-            answer, asked = await run(txn, admitted), admitted
-            if answer.resume is not None:
-                asked = await self._admission.resume(call, txn, answer.resume)
-                if asked.stores:
+            result, effective = await run(txn, admitted), admitted
+            if result.resume is not None:
+                effective = await self._admission.resume(call, txn, result.resume)
+                if effective.stores:
                     self._check_room()
-                if asked.route.spec.action is None:
-                    answer = await run(txn, asked)
-                else:  # which is done once this is committed
-                    answer = Response(granted=msgspec.msgpack.encode(answer.resume))
+                if effective.route.spec.action is None:
+                    result = await run(txn, effective)
+                else:  # the action runs after this commit
+                    result = Response(granted=msgspec.msgpack.encode(result.resume))
         except Unauthenticated as error:
             call.refused = True
             error.details[REFUSED_BY] = admitted.route.mount_type
             raise
-        response = answer if answer.refusal else await self._postprocessor.finish(txn, call, asked, answer)
+        response = result if result.refusal else await self._postprocessor.finish(txn, call, effective, result)
         if admitted.known.entry.num_uses:
             await _use(txn, admitted.known)
         return response
 
 
 def run(txn: Transaction, admitted: Admitted) -> Awaitable[Response]:
-    """Have the handler answer a request that is allowed."""
+    """Run the handler of an admitted request."""
     spec = admitted.route.spec
     response = spec.handler(admitted.context, view_of(txn, admitted.route))
     if admitted.context.operation is Operation.LIST and not (spec.writes or spec.reads):
@@ -227,6 +242,6 @@ def run(txn: Transaction, admitted: Admitted) -> Awaitable[Response]:
     return response
 
 
-async def _use(txn: Transaction, known: Known) -> None:
-    """Count a use of a token."""
-    await tokens.use(txn.view(tokens.tokens_prefix(known.scope)), known)
+async def _use(txn: Transaction, token: Known) -> None:
+    """Consume one use of a token."""
+    await tokens.use(txn.view(tokens.tokens_prefix(token.scope)), token)

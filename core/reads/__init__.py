@@ -1,1 +1,1 @@
-"""The fast paths for reads, and the caches behind them."""
+"""The read tiers and their caches: cached responses, cached decisions and full evaluation."""

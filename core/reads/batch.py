@@ -1,8 +1,8 @@
-"""Reads that come with one message.
+"""Serves a batch of reads.
 
-Those that were decided on before share a transaction, a look at the token and at the rate limits, and a time, for each
-turn of the event loop. Each is answered as it would be alone, and has two audit entries of its own. All entries are
-taken to the devices at once, in the order of the reads.
+In each event loop iteration, reads with cached decisions share a transaction, a token lookup, a rate limit check and a
+timestamp. Each read gets the same response as it would alone, and its own two audit entries. All entries are sent to
+the audit devices together, in request order.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from holdfast.storage.transaction import Transaction
 
 
 class ReadsTogether:
-    """See the module. accept: makes a call of a request. begin: a new transaction; raises Sealed."""
+    """The state of one batch. accept: creates the call for a request. begin: begins a transaction; raises Sealed."""
 
     def __init__(
         self,
@@ -43,128 +43,136 @@ class ReadsTogether:
         node_id: str,
     ) -> None:
         self.requests = requests
-        self.answers: list[Response | HoldfastError | None] = [None] * len(requests)
-        """By the place of the request; None for one that has none yet."""
+        self.responses: list[Response | HoldfastError | None] = [None] * len(requests)
+        """Indexed like `requests`; None until the request is served."""
         self._admission = admission
         self._accept = accept
         self._begin = begin
         self._now = now
         self._node_id = node_id
         self._token: tuple[str | None, Hashable] = None, None
-        self._repeated: list[tuple[int, Standing, str, Response | HoldfastError | None]] = []
+        self._cache_hits: list[tuple[int, Standing, str, Response | HoldfastError | None]] = []
         self._lines: list[tuple[int, AuditBroker, Sequence[bytes]]] = []
         self._begun: list[tuple[AuditBroker, Awaitable[bool]]] = []
 
-    async def begin_turn(self, limiter: RateLimiter | None) -> bool:
-        """Begin a turn of the event loop. Returns whether there is no rate limit that any of them could meet."""
+    async def begin_iteration(self, limiter: RateLimiter | None) -> bool:
+        """Begin the work of one event loop iteration. Return True if no rate limit can apply to the reads."""
         self._txn, self._decided_at = self._begin(), self._now()
         self._time = rfc3339(self._decided_at)
         return limiter is None or await limiter.idle(self._txn)
 
-    async def answer_again(self, places: Sequence[int]) -> None:
-        """Give those whose answers are kept what stands now in the place of the one member that is not kept."""
-        txn, requests = self._txn, [self.requests[place] for place in places]
-        found = self._admission.kept.answers(requests, txn, self._decided_at)
-        answered = [(place, known) for place, known in zip(places, found, strict=True) if known is not None]
-        if not answered:
+    async def serve_cached_responses(self, indexes: Sequence[int]) -> None:
+        """Serve response cache hits. Secret data is never cached in plaintext, so decrypt it and add it to each
+        response.
+        """
+        txn, requests = self._txn, [self.requests[index] for index in indexes]
+        lookups = self._admission.decision_cache.find_responses(requests, txn, self._decided_at)
+        hits = [(index, cached) for index, cached in zip(indexes, lookups, strict=True) if cached is not None]
+        if not hits:
             return
         try:
-            members = await txn.opened([known.key for _, known in answered])
+            stored_values = await txn.opened([cached.key for _, cached in hits])
         except Fatal:
             raise
         except HoldfastError:
-            return  # each is asked for its own outcome
+            return  # fall back to individual evaluation
         except asyncio.CancelledError:
-            self._repeated += [(place, known.standing, self._time, None) for place, known in answered]
+            self._cache_hits += [(index, cached.standing, self._time, None) for index, cached in hits]
             raise
         if not txn.undisturbed:
             return
-        for (place, known), member in zip(answered, members, strict=True):
-            if member is not None:
-                self._give(place, known.standing, known.with_member(member), known.mount_type)
+        for (index, cached), stored in zip(hits, stored_values, strict=True):
+            if stored is not None:
+                self._set_response(index, cached.standing, cached.with_member(stored), cached.mount_type)
 
-    async def repeat(self, places: Sequence[int]) -> None:
-        """Answer those that were decided on before, and of which nothing changes meanwhile. Raises Fatal."""
+    async def serve_cached_decisions(self, indexes: Sequence[int]) -> None:
+        """Run the handlers of reads with cached decisions. Discard a result if the state changed meanwhile. Raises
+        Fatal.
+        """
         admission, now = self._admission, self._decided_at
-        for place in places:
-            request = self.requests[place]
+        for index in indexes:
+            request = self.requests[index]
             if not is_plain_read(request):
                 continue
             if not self._txn.undisturbed:
                 self._txn = self._begin()
-            txn, token = self._txn, self._name_of(request.token)
+            txn, token = self._txn, self._token_key(request.token)
             used = txn.used
-            kept = admission.kept.find(request, txn, token, now)
-            if kept is None or kept.defaults is None:
+            cached = admission.decision_cache.find(request, txn, token, now)
+            if cached is None or cached.defaults is None:
                 continue
-            route = kept.admitted.route
-            ask = partial(self._elsewhere, request, kept, txn)
-            context = admission.contexts.again(kept, request, txn, data=kept.defaults, now=now, elsewhere=ask)
-            answer: Response | HoldfastError
+            route = cached.admitted.route
+            subrequest = partial(self._subrequest, request, cached, txn)
+            context = admission.contexts.from_cached(
+                cached, request, txn, data=cached.defaults, now=now, elsewhere=subrequest
+            )
+            response: Response | HoldfastError
             try:
-                answer = await route.spec.handler(context, view_of(txn, route))
+                response = await route.spec.handler(context, view_of(txn, route))
             except Fatal:
                 raise
             except HoldfastError as error:
-                answer = error
+                response = error
             except asyncio.CancelledError:
-                self._repeated.append((place, kept.standing, self._time, None))
+                self._cache_hits.append((index, cached.standing, self._time, None))
                 raise
-            assert not txn.writes, "a handler of a read has written"
+            assert not txn.writes, "a read handler wrote to storage"
             if txn.undisturbed:
-                if isinstance(answer, Response):
-                    admission.kept.keep_answer(request, txn, token, kept, answer, used)
-                self._give(place, kept.standing, answer, route.mount_type)
+                if isinstance(response, Response):
+                    admission.decision_cache.put_response(request, txn, token, cached, response, used)
+                self._set_response(index, cached.standing, response, route.mount_type)
 
-    def _name_of(self, token: str) -> Hashable:
+    def _token_key(self, token: str) -> Hashable:
         if self._token[0] != token:
-            self._token = token, self._admission.kept.name_of(token)
+            self._token = token, self._admission.decision_cache.token_key(token)
         return self._token[1]
 
-    def _give(self, place: int, standing: Standing, answer: Response | HoldfastError, mount_type: str) -> None:
-        self._repeated.append((place, standing, self._time, answer))
-        if self.requests[place].lenient and isinstance(answer, Response):
-            answer = msgspec.structs.replace(answer, mount_type=mount_type)
-        self.answers[place] = answer
+    def _set_response(
+        self, index: int, audit_context: Standing, response: Response | HoldfastError, mount_type: str
+    ) -> None:
+        self._cache_hits.append((index, audit_context, self._time, response))
+        if self.requests[index].lenient and isinstance(response, Response):
+            response = msgspec.structs.replace(response, mount_type=mount_type)
+        self.responses[index] = response
 
-    async def _elsewhere(
+    async def _subrequest(
         self,
         request: Request,
-        kept: CachedDecision,
+        cached: CachedDecision,
         txn: Transaction,
         operation: Operation,
         path: str,
         data: Mapping[str, Any],
     ) -> Mapping[str, Any]:
-        """See AskElsewhere."""
+        """Run a handler's subrequest. The call is created only when it is needed."""
         call = self._accept(request)
-        call.place = kept.place
-        return await self._admission.subrequest(call, txn, kept.admitted.known, operation, path, data)
+        call.place = cached.place
+        return await self._admission.subrequest(call, txn, cached.admitted.known, operation, path, data)
 
-    def record(self, place: int, trail: AuditTrail, lines: Sequence[bytes]) -> None:
-        """Have the lines of another read recorded with those of the others."""
+    def record(self, index: int, trail: AuditTrail, lines: Sequence[bytes]) -> None:
+        """Add the audit lines of an individually evaluated read to the batch."""
         if lines and trail.broker is not None:
-            self._lines.append((place, trail.broker, lines))
+            self._lines.append((index, trail.broker, lines))
 
     def begin_recording(self) -> None:
-        """Hand all lines over, at once."""
+        """Submit all audit lines to the audit devices."""
         record = ReadLines(self._node_id, rfc3339(self._now()))
-        for place, standing, decided, answer in self._repeated:
-            lines = record.of(standing, self.requests[place], answer, decided)
-            if lines and standing.broker is not None:
-                self._lines.append((place, standing.broker, lines))
+        for index, audit_context, decided, response in self._cache_hits:
+            lines = record.of(audit_context, self.requests[index], response, decided)
+            if lines and audit_context.broker is not None:
+                self._lines.append((index, audit_context.broker, lines))
         self._lines.sort(key=itemgetter(0))
         for broker in dict.fromkeys([broker for _, broker, _ in self._lines]):
-            ours = [line for _, taker, lines in self._lines if taker is broker for line in lines]
-            self._begun.append((broker, broker.begin(ours)))
+            broker_lines = [line for _, target, lines in self._lines if target is broker for line in lines]
+            self._begun.append((broker, broker.begin(broker_lines)))
 
     async def recorded(self) -> list[Response | HoldfastError]:
-        """The answers, once that is done; AuditFailed in the place of those that could not be recorded."""
+        """Wait for the audit devices and return the responses, with AuditFailed for each read that was not recorded."""
         for broker, begun in self._begun:
             try:
                 await broker.taken(begun)
             except AuditFailed as error:
-                for place, taker, _ in self._lines:
-                    if taker is broker:
-                        self.answers[place] = error
-        return [answer for answer in self.answers if answer is not None]
+                for index, target, _ in self._lines:
+                    if target is broker:
+                        self.responses[index] = error
+        return [response for response in self.responses if response is not None]

@@ -1,7 +1,7 @@
-"""Reads that come in one turn of the event loop, each by itself.
+"""Coalesces single reads that arrive in the same event loop iteration.
 
-A busy node always has several, from as many clients. Those whose answers are kept go on together in the next turn:
-they share all that reads of one message share (`batch.py`).
+A busy node always has several, from different clients. Those with cached responses are served as one batch (`batch.py`)
+in the next iteration.
 """
 
 from __future__ import annotations
@@ -17,26 +17,30 @@ from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.storage.cache import RecordCache
 
 AT_ONCE_MAX = 32
-"""How many are answered before others have their turn: about a millisecond."""
+"""The number of reads served before yielding to other tasks: about a millisecond of work."""
 
 _Waiting = tuple[Request, asyncio.Future[Response | HoldfastError | None]]
 
 
 class ReadsInTurn:
-    """See the module. together: of some requests. overdue: whether something else on the event loop goes first. gate:
-    raises when the node is sealed."""
+    """Collects response cache hits into batches.
+
+    together: creates a batch.
+    overdue: returns whether a more urgent task is waiting.
+    gate: raises if the node is sealed.
+    """
 
     def __init__(
         self,
-        together: Callable[[Sequence[Request]], ReadsTogether],
-        kept: DecisionCache,
+        new_batch: Callable[[Sequence[Request]], ReadsTogether],
+        decisions: DecisionCache,
         cache: RecordCache,
         limiter: RateLimiter | None,
         overdue: Callable[[], bool],
         gate: Callable[[], object],
     ) -> None:
-        self._together = together
-        self._kept = kept
+        self._new_batch = new_batch
+        self._decisions = decisions
         self._cache = cache
         self._limiter = limiter
         self._overdue = overdue
@@ -44,49 +48,52 @@ class ReadsInTurn:
         self._waiting: list[_Waiting] = []
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def answer(self, request: Request) -> Response | HoldfastError | None:
-        """The answer to a read, recorded; None where it is to be asked for by itself. This node's state is current."""
-        name = self._kept.name_of_answer(request)
+    async def serve(self, request: Request) -> Response | HoldfastError | None:
+        """Return the audited response to a read, or None if it must be evaluated individually.
+
+        The caller must already have satisfied the read's consistency level.
+        """
+        name = self._decisions.response_key(request)
         if name is None or self._cache.find(name) is None:
             return None
-        answered: asyncio.Future[Response | HoldfastError | None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((request, answered))
+        future: asyncio.Future[Response | HoldfastError | None] = asyncio.get_running_loop().create_future()
+        self._waiting.append((request, future))
         if len(self._waiting) == 1:
             self._begin()
-        return await answered
+        return await future
 
     def _begin(self) -> None:
-        task = asyncio.create_task(self._answer_waiting())
+        task = asyncio.create_task(self._serve_waiting())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _answer_waiting(self) -> None:
+    async def _serve_waiting(self) -> None:
         for _ in iter(self._overdue, False):
             await asyncio.sleep(0)
         waiting, self._waiting = self._waiting[:AT_ONCE_MAX], self._waiting[AT_ONCE_MAX:]
         if self._waiting:
-            self._begin()  # in the next turn
-        answers: Sequence[Response | HoldfastError | None] = [None] * len(waiting)
+            self._begin()  # in the next iteration
+        responses: Sequence[Response | HoldfastError | None] = [None] * len(waiting)
         try:
-            answers = await self._answers([request for request, _ in waiting])
+            responses = await self._serve([request for request, _ in waiting])
         except Fatal as error:
-            for _, answered in waiting:
-                if not answered.done():
-                    answered.set_exception(error)
+            for _, future in waiting:
+                if not future.done():
+                    future.set_exception(error)
         except HoldfastError:
-            pass  # each is asked for its own outcome
+            pass  # fall back to individual evaluation
         finally:
-            for (_, answered), answer in zip(waiting, answers, strict=True):
-                if not answered.done():
-                    answered.set_result(answer)
+            for (_, future), response in zip(waiting, responses, strict=True):
+                if not future.done():
+                    future.set_result(response)
 
-    async def _answers(self, requests: Sequence[Request]) -> Sequence[Response | HoldfastError | None]:
-        together = self._together(requests)
+    async def _serve(self, requests: Sequence[Request]) -> Sequence[Response | HoldfastError | None]:
+        new_batch = self._new_batch(requests)
         try:
-            if await together.begin_turn(self._limiter):
-                await together.answer_again(range(len(requests)))
+            if await new_batch.begin_iteration(self._limiter):
+                await new_batch.serve_cached_responses(range(len(requests)))
         finally:
-            together.begin_recording()
-        await together.recorded()
-        self._gate()  # sealed while they were being recorded: then nobody gets them
-        return together.answers
+            new_batch.begin_recording()
+        await new_batch.recorded()
+        self._gate()  # withhold the responses if the node was sealed during the audit write
+        return new_batch.responses

@@ -1,4 +1,4 @@
-"""Decisions on requests, kept for equal ones until a record that they came from changes."""
+"""Caches admission decisions and read responses until a record that they depend on changes."""
 
 from __future__ import annotations
 
@@ -23,8 +23,11 @@ from holdfast.storage.transaction import Transaction
 
 
 class CachedDecision(NamedTuple):
-    """A decision, without what is of one request alone. operation: what the request came to. defaults: the members as
-    they are for a request that brings none; None when that is not known."""
+    """An admission decision without request-specific data.
+
+    operation: the effective operation.
+    defaults: the parameter values of a request that sends none; None if some are required.
+    """
 
     admitted: Admitted
     operation: Operation
@@ -33,14 +36,14 @@ class CachedDecision(NamedTuple):
     defaults: Mapping[str, Any] | None
 
     def beside(self, name: str) -> CachedDecision:
-        """The same decision on the path with another last segment."""
-        known, route, context = self.admitted.known, self.admitted.route, self.admitted.context
+        """Return this decision for a sibling path whose last segment is `name`."""
+        token, route, context = self.admitted.known, self.admitted.route, self.admitted.context
         rest = list(route.fields)[-1]
-        fields = {**route.fields, rest: _beside(route.fields[rest], name)}
-        path, object_key = _beside(route.path, name), _beside(route.object_key, name)
-        place = msgspec.structs.replace(self.place, path=_beside(self.place.path, name))
+        fields = {**route.fields, rest: _sibling(route.fields[rest], name)}
+        path, object_key = _sibling(route.path, name), _sibling(route.object_key, name)
+        place = msgspec.structs.replace(self.place, path=_sibling(self.place.path, name))
         admitted = Admitted(
-            known,
+            token,
             msgspec.structs.replace(route, path=path, fields=fields, object_key=object_key),
             msgspec.structs.replace(context, path=path, fields=fields),
         )
@@ -51,7 +54,7 @@ class CachedDecision(NamedTuple):
 
 
 class CachedAnswer(NamedTuple):
-    """An answer, without the member that is read anew each time: it stands under a physical key. See StoredMember."""
+    """A response without its stored field, which is read from the physical `key` on every hit (see StoredMember)."""
 
     response: Response
     member: str
@@ -61,9 +64,9 @@ class CachedAnswer(NamedTuple):
     ends: datetime
 
     def with_member(self, stored: bytes) -> Response:
-        """The whole answer."""
-        assert self.response.data is not None, "it has a member"
-        data = self.response.data.copy()  # costs less than {**data, ...}
+        """Return the complete response."""
+        assert self.response.data is not None, "a cached response has data"
+        data = self.response.data.copy()  # faster than {**data, ...}
         data[self.member] = StoredJson(stored)
         return msgspec.structs.replace(self.response, data=data)
 
@@ -72,21 +75,21 @@ class CachedAnswer(NamedTuple):
 
 
 class DecisionCache:
-    """See the module. batch: knows the keys that open batch tokens."""
+    """The cache of decisions and responses. batch: identifies the keys that decrypt batch tokens."""
 
     def __init__(self, batch: BatchTokens) -> None:
         self._batch = batch
 
-    def keep(
-        self, call: Call, txn: Transaction, admitted: Admitted, operation: Operation, *, same_beside: bool
-    ) -> None:
-        """Keep a decision that depends on its token, path and operation alone, and for a write on whether it makes
-        something or changes it, which is looked at each time. same_beside: whether it would be decided on in the
-        same way with any other last segment of the path: then one decision is kept for all of them."""
+    def put(self, call: Call, txn: Transaction, admitted: Admitted, operation: Operation, *, same_beside: bool) -> None:
+        """Cache a decision that depends only on the token, path and operation.
+
+        Whether a write is a create or an update is checked on every hit. same_beside: the decision is the same for all
+        sibling paths, so one entry covers the folder.
+        """
         request, route, entry = call.request, admitted.route, admitted.known.entry
         if request.wrap_ttl_s or (route.spec.writes and not request.operation.writes):
             return
-        if call.settled is not None:  # a request without a token: nobody is to find what it was allowed to do
+        if call.settled is not None:  # a resumed request has no token, so its decision must not be reusable
             return
         if call.guarded or route.mount is None or entry.num_uses or entry.bound_cidrs:
             return
@@ -104,81 +107,92 @@ class DecisionCache:
         defaults = route.data if not request.data else _defaults(request, route)
         path = _folder(request.path) if same_beside else request.path
         txn.keep(
-            _name(self.name_of(request.token), request, operation, path),
+            _decision_key(self.token_key(request.token), request, operation, path),
             CachedDecision(admitted, operation, call.place, call.trail.standing(), defaults),
         )
 
     def find(
         self, request: Request, txn: Transaction, token: Hashable, now: datetime, operation: Operation = Operation.READ
     ) -> CachedDecision | None:
-        """The decision on an equal request, if it stands. token: what `name_of` makes of it. operation: what the other
-        came to."""
+        """Return the cached decision for an equal request, if it is still valid.
+
+        token: the result of `token_key`. operation: the effective operation.
+        """
         if request.wrap_ttl_s:
             return None
-        kept: CachedDecision | None = None
+        cached: CachedDecision | None = None
         if operation is not Operation.LIST:
-            kept = txn.kept(_name(token, request, operation, _folder(request.path)))
-        if kept is None:
-            kept = txn.kept(_name(token, request, operation, request.path))
-        elif kept.admitted.known.ends > now:
+            cached = txn.kept(_decision_key(token, request, operation, _folder(request.path)))
+        if cached is None:
+            cached = txn.kept(_decision_key(token, request, operation, request.path))
+        elif cached.admitted.known.ends > now:
             try:
-                kept = kept.beside(split(request.path, request.operation)[-1])
+                cached = cached.beside(split(request.path, request.operation)[-1])
             except InvalidArgument:
                 return None
-        return None if kept is None or kept.admitted.known.ends <= now else kept
+        return None if cached is None or cached.admitted.known.ends <= now else cached
 
-    def keep_answer(
-        self, request: Request, txn: Transaction, token: Hashable, kept: CachedDecision, response: Response, since: int
+    def put_response(
+        self,
+        request: Request,
+        txn: Transaction,
+        token: Hashable,
+        cached: CachedDecision,
+        response: Response,
+        since: int,
     ) -> None:
-        """Keep an answer to a request without members, if its engine says that it can be. since: how many kept values
-        the transaction had used before the request."""
-        stored, known, route = response.stored, kept.admitted.known, kept.admitted.route
+        """Cache the response to a read without parameters, if the engine marked it as cacheable.
+
+        since: the number of cached values that the transaction had used before this request.
+        """
+        stored, known, route = response.stored, cached.admitted.known, cached.admitted.route
         if stored is None or response.data is None:
             return
         member = response.data[stored.name]
         if isinstance(member, StoredJson) and len(member.text) > LARGE_RECORD_BYTES:
-            return  # kept answers are given all at once
+            return  # cache hits are served without yielding
         blank = msgspec.structs.replace(response, data={**response.data, stored.name: None}, stored=None)
         ends = known.ends if stored.ends is None else min(known.ends, stored.ends)
         key = txn.physical(f"{txn.view(route.view_prefix).prefix}/{stored.path}")
-        answer = CachedAnswer(blank, stored.name, key, kept.standing, route.mount_type, ends)
-        txn.keep_result(_name_of_answer(token, request), answer, since)
+        entry = CachedAnswer(blank, stored.name, key, cached.standing, route.mount_type, ends)
+        txn.keep_result(_response_key(token, request), entry, since)
 
-    def answers(self, requests: Sequence[Request], txn: Transaction, now: datetime) -> Sequence[CachedAnswer | None]:
-        """The answers to equal reads, each if it stands."""
-        found: list[CachedAnswer | None] = []
+    def find_responses(
+        self, requests: Sequence[Request], txn: Transaction, now: datetime
+    ) -> Sequence[CachedAnswer | None]:
+        """Return the cached response for each request, or None on a miss."""
+        results: list[CachedAnswer | None] = []
         token, name = None, None
         for request in requests:
-            kept: CachedAnswer | None = None
-            if _may_have_answer(request):
+            cached: CachedAnswer | None = None
+            if _is_cacheable(request):
                 if request.token != token:
-                    token, name = request.token, self.name_of(request.token)
-                kept = txn.kept(_name_of_answer(name, request))
-            found.append(None if kept is None or kept.ends <= now else kept)
-        return found
+                    token, name = request.token, self.token_key(request.token)
+                cached = txn.kept(_response_key(name, request))
+            results.append(None if cached is None or cached.ends <= now else cached)
+        return results
 
-    def name_of_answer(self, request: Request) -> Hashable:
-        """Under which name the answer to an equal read is kept, if it is; None when it never would be."""
-        return _name_of_answer(self.name_of(request.token), request) if _may_have_answer(request) else None
+    def response_key(self, request: Request) -> Hashable:
+        """Return the response cache key of a read, or None if the read is not cacheable."""
+        return _response_key(self.token_key(request.token), request) if _is_cacheable(request) else None
 
-    def name_of(self, token: str) -> Hashable:
-        """What is kept is kept under the token's hash, and for what is in the token itself under the keys that open
-        it."""
+    def token_key(self, token: str) -> Hashable:
+        """Return a token's cache key: its hash and, for a batch token, the identity of the keys that decrypt it."""
         name = hashlib.sha256(token.encode(errors="surrogatepass")).digest()
         return (name, self._batch.fence) if token.startswith(BATCH_PREFIX) else name
 
 
 def is_plain_read(request: Request) -> bool:
-    """Whether it is a read that brings no members and no id: the answer to an equal one would do."""
+    """Return whether the request is a read without parameters or a request id."""
     return not request.data and request.request_id is None and request.operation is Operation.READ
 
 
-def _may_have_answer(request: Request) -> bool:
+def _is_cacheable(request: Request) -> bool:
     return request.as_stored and is_plain_read(request) and not request.wrap_ttl_s
 
 
 def _defaults(request: Request, route: Route) -> Mapping[str, Any] | None:
-    """The members of an equal request that brings none; None where it must bring some."""
+    """Return the parameter values of an equal request that sends none, or None if some are required."""
     try:
         bare = msgspec.structs.replace(request, data={})
         return members_of(bare, route.spec.fields, free_form=route.spec.free_form)[0]
@@ -186,19 +200,21 @@ def _defaults(request: Request, route: Route) -> Mapping[str, Any] | None:
         return None
 
 
-def _name(token: Hashable, request: Request, operation: Operation, path: str) -> Hashable:
+def _decision_key(token: Hashable, request: Request, operation: Operation, path: str) -> Hashable:
     return token, request.operation, operation, request.namespace, path, request.needs
 
 
 def _folder(path: str) -> str:
-    """What a path begins with that differs from another one in the last segment alone. No path that is not listed ends
-    like this."""
+    """Return the path up to its last slash.
+
+    Only list paths end in a slash, so the result cannot collide with a path.
+    """
     return path[: path.rfind("/") + 1]
 
 
-def _beside(path: str, name: str) -> str:
+def _sibling(path: str, name: str) -> str:
     return _folder(path) + name
 
 
-def _name_of_answer(token: Hashable, request: Request) -> Hashable:
+def _response_key(token: Hashable, request: Request) -> Hashable:
     return token, request.namespace, request.path, request.needs
