@@ -345,7 +345,7 @@ class Admission:
         """Return the matched path, or the error to report once the caller is authorized."""
         place = call.place
         if place.missing:
-            return NotFound("namespace not found: see `holdfast namespace list`", details=NO_ROUTE)
+            return NotFound("no such namespace: see `holdfast namespace list`", details=NO_ROUTE)
         call.mounts = table = await mount_table(txn, place.scope)
         try:
             return self.router.find(table, place.path, call.request.operation, place.scope)

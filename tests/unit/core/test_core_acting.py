@@ -111,7 +111,7 @@ async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on(monkeypa
     rig = await LeaseRig(Hanging(Outside())).start()
     hanging = asyncio.create_task(rig.give())
     await rig.ask("read", "sys/mounts")
-    with pytest.raises(Unavailable, match="took too long"):
+    with pytest.raises(Unavailable, match="timed out"):
         await hanging
 
 
@@ -154,7 +154,7 @@ async def test_what_is_made_while_its_lease_is_revoked_is_taken_back_also_where_
 
     outside, rigs = Outside(), list[LeaseRig]()
     rigs.append(await LeaseRig(Revoked(outside)).start())
-    with pytest.raises(Unavailable, match="lease ended"):
+    with pytest.raises(Unavailable, match="lease expired"):
         await rigs[0].give()
     assert outside.accounts
     rigs[0].advance(LATE_S + SLOT_S)

@@ -137,7 +137,7 @@ async def test_an_action_takes_a_token_and_a_policy_and_sudo_where_it_says_so() 
         with pytest.raises(error):
             await node.ask("update", path, token=given)
     may = rules.replace('"read"', '"sudo"')
-    with pytest.raises(PermissionDenied, match="limited number of uses"):
+    with pytest.raises(PermissionDenied, match="use limit"):
         await node.ask("update", "sys/levers/cluster", token=await token_with(node, may, num_uses=3))
     assert len(levers.pulled) == 1
     await node.ask("update", "sys/levers/cluster", token=await token_with(node, may))
@@ -199,7 +199,7 @@ async def test_a_follower_has_the_leader_do_it_and_does_itself_what_is_of_a_node
 async def test_what_is_of_one_node_is_not_done_by_the_leader_for_a_node_that_knows_no_actions() -> None:
     node, levers, _device = await with_levers()
     for operation, path in (("update", "node"), ("read", "open")):
-        with pytest.raises(Unimplemented, match="ask that one"):
+        with pytest.raises(Unimplemented, match="upgrade that node"):
             await node.ask(operation, f"sys/levers/{path}", forwarded_by="node-2")
     assert not levers.pulled
 

@@ -140,7 +140,7 @@ async def test_what_was_approved_for_a_node_is_done_there_and_nowhere_else() -> 
     assert shown is not None
     assert shown["request_node"] == "node-2"
     await them.approve("bob", accessor)
-    with pytest.raises(FailedPrecondition, match="about the node node-2"):
+    with pytest.raises(FailedPrecondition, match="targets node node-2"):
         await them.ask("ada", "update", "sys/wrapping/unwrap", token)
     for _ in range(2):
         await there.ask("ada", "update", "sys/wrapping/unwrap", token, request_id=request_id(1))

@@ -81,7 +81,7 @@ async def test_a_token_works_where_it_was_made_and_below_with_paths_relative_to_
         with pytest.raises(PermissionDenied):
             await node.ask("read", "kv/data/x", namespace=namespace, token=used)
     below = (await token_in(node, "a/b"))["client_token"]
-    with pytest.raises(PermissionDenied, match="does not contain"):
+    with pytest.raises(PermissionDenied, match="outside the token's namespace"):
         await node.ask("read", "kv/data/x", namespace="a", token=below)
 
 

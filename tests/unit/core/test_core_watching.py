@@ -258,7 +258,7 @@ async def test_a_change_of_a_policy_that_still_allows_it_leaves_a_watch_standing
 async def test_a_token_with_a_limited_number_of_uses_cannot_watch() -> None:
     async with running() as rig:
         token = await rig.token('path "secret/data/db" { capabilities = ["read"] }', num_uses=5)
-        with pytest.raises(FailedPrecondition, match="number of uses"):
+        with pytest.raises(FailedPrecondition, match="use limit"):
             async with rig.watch("db", token=token):
                 pytest.fail("it stands")
 
