@@ -33,7 +33,8 @@ class Extent:
         self.whole = mode is Mode.DR and len(self._parts) == 1
         """Whether it is all data, so that what it amounts to is known without reading it."""
         rules = (chosen.without, chosen.within)
-        self.name = hashlib.blake2b(msgspec.msgpack.encode(rules), digest_size=8).digest() if any(rules) else b""
+        digest = hashlib.blake2b(msgspec.msgpack.encode(rules), digest_size=8).digest() if any(rules) else b""
+        self.name = chosen.version or digest
         """Another one for what other filters let through."""
 
     def has(self, key: bytes) -> bool:

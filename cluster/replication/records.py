@@ -6,7 +6,7 @@ record = format (1 byte, 1) msgpack of Standing or Bookmark
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TypeVar
 
 import msgspec
@@ -79,12 +79,21 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
 
     named: of the mounts and namespaces that people named. allow: whether these are all that it gets, or all that it
     does not. without, within: what follows from that: what it does not get, and what of that it gets all the same; of
-    all that fit a key the longest counts."""
+    all that fit a key the longest counts.
+    paths: the denied paths, which also apply to mounts and namespaces that are created there later.
+    version: changes when the secondary has to compare its data; if empty, it has to after every change of the rules."""
 
     allow: bool = False
     named: tuple[bytes, ...] = ()
     without: tuple[bytes, ...] = ()
     within: tuple[bytes, ...] = ()
+    paths: tuple[str, ...] = ()
+    version: bytes = b""
+
+    @property
+    def active(self) -> bool:
+        """Whether an operator has restricted what the secondary gets."""
+        return self.allow or bool(self.named or self.paths)
 
 
 class Secondary(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,7 +110,9 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True):
     """A secondary token that was not used yet. secret_hash: its SHA-256. expires_ms: Unix time in milliseconds.
-    public_key: the only key that may use it; empty for any."""
+    public_key: the only key that may use it; empty for any.
+
+    An expired invitation is kept while it has a filter, which then applies to the next token for its id."""
 
     id: str
     secret_hash: bytes
@@ -109,6 +120,18 @@ class Invitation(msgspec.Struct, frozen=True, kw_only=True):
     public_key: bytes = b""
     mode: Mode = Mode.DR
     filter: Filter = Filter()
+
+
+_Filtered = TypeVar("_Filtered", Secondary, Invitation)
+
+
+def reserve_filters(holders: Iterable[Secondary | Invitation]) -> tuple[Invitation, ...]:
+    """Return invitations that cannot be used, and only preserve the holders' filters for their ids."""
+    return tuple(
+        Invitation(id=one.id, secret_hash=b"", expires_ms=0, mode=one.mode, filter=one.filter)
+        for one in holders
+        if one.filter.active
+    )
 
 
 class Superseded(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,7 +149,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     """What the cluster is to others.
 
     epochs: the latest last, which is the current one.
-    secondaries, invitations: of a primary.
+    secondaries, invitations: of a primary. A secondary stores the reserved filters of its primary as invitations.
     primary: of a secondary; None while it waits to be given one.
     secondary_id: the name that its primary has for it.
     mode: of a secondary.
@@ -183,6 +206,16 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
         if following is not None and following.superseded is not None:
             sites.append(following.superseded.site)
         return sites
+
+    def with_filters(self, filters: Mapping[str, Filter]) -> Standing:
+        """Return a copy in which the performance secondaries and invitations with these ids have these filters."""
+
+        def updated(one: _Filtered) -> _Filtered:
+            matches = one.id in filters and one.mode is Mode.PERFORMANCE
+            return msgspec.structs.replace(one, filter=filters[one.id]) if matches else one
+
+        secondaries, invitations = map(updated, self.secondaries), map(updated, self.invitations)
+        return msgspec.structs.replace(self, secondaries=tuple(secondaries), invitations=tuple(invitations))
 
     def own_replicas(self) -> tuple[Secondary, ...]:
         """The secondaries that have everything of this cluster."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping
 from itertools import compress
 
 import structlog
@@ -18,9 +18,9 @@ from holdfast.cluster.replication import epochs, reapply, wire
 from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.deletions import DeletionJournal
-from holdfast.cluster.replication.extent import FIRST_KEYS
+from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.records import Mode, Role, Site, Standing
+from holdfast.cluster.replication.records import Filter, Mode, Role, Site, Standing
 from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePrimary
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.shared_writes import SharedWrites, split
@@ -30,7 +30,7 @@ from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.replication.transitions import Transitions
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY, decode_config
-from holdfast.proto.errors import FailedPrecondition, NotLeader, Unavailable, Uninitialized
+from holdfast.proto.errors import FailedPrecondition, NotLeader, Sealed, Unavailable, Uninitialized
 from holdfast.storage.batch import Batch
 
 ANNOUNCED_EVERY_S = 2.0
@@ -85,12 +85,14 @@ class Replication:
         self._deletions = DeletionJournal(raft, self.standings)
         self._siblings_reached = 0
         self._loops.append(LeaderLoop("deletion journal", self._tend_journal, runtime=runtime, on_failure=on_failure))
-        self.reapplier = reapply.Reapplier(raft, self.standings, self.receiver, self.source, self._commit_write)
+        self.reapplier = reapply.Reapplier(raft, self.standings, self.receiver, self.source, self.commit_write)
         network.serve_remote(reapply.CALL, self.reapplier.serve)
         for name, handler in self.source.calls.items():
             network.serve_remote(name, handler)
         network.serve_remote(wire.SUPERSEDE, self._superseded)
         network.serve_remote(wire.PROPOSE, self._propose)
+        self.amend_filters: Callable[[Batch, str], Awaitable[tuple[Batch, Mapping[str, Filter]]]] | None = None
+        """Enforces and adapts the paths filters for a batch from a secondary with this id. Needs the keys."""
         self.shared_writes = SharedWrites(raft, self.receiver, self.standings)
         """What proposes the writes of a performance secondary."""
 
@@ -136,10 +138,13 @@ class Replication:
             return True
         return following.superseded is None and bookmark is not None and bookmark.epoch == following.epoch.id
 
-    async def _commit_write(self, batch: Batch, *, timeout_s: float) -> Outcome:
+    async def commit_write(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+        """Commit a batch of this cluster, with the changes to the paths filters that it requires. Raises as `check`."""
         self.check(batch)
+        if self.amend_filters is not None and self.standings.filters and max(batch.written, default=b"") >= FIRST_KEY:
+            batch, _ = await self.amend_filters(batch, "")
         proposer = self.shared_writes if self.standings.secondary else self._raft
-        return await proposer.propose(batch, timeout_s=timeout_s)
+        return await proposer.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
 
     def refuse(self) -> None:
         """Raise what a secondary answers to every request."""
@@ -286,9 +291,9 @@ class Replication:
         asked = wire.decode(payload, wire.Propose)
         extent = self.source.check(asked, caller)
         batch, own = split(asked.batch)
-        foreign = own.puts or own.deletes or batch.replicated or not all(map(extent.has, batch.written))
-        if extent.first != FIRST_KEYS[Mode.PERFORMANCE] or foreign:
+        if extent.first != FIRST_KEYS[Mode.PERFORMANCE] or own.puts or own.deletes or batch.replicated:
             raise FailedPrecondition("this secondary may not write that")
+        batch = await self._enforce_filter(batch, asked.secondary, extent)
         self.check(batch)
         outcome = await self._raft.propose(batch, timeout_s=asked.timeout_ms / 1000)
         revision = self._raft.state.last_revision
@@ -297,6 +302,23 @@ class Replication:
         if isinstance(outcome, Conflicted):
             return wire.encode(wire.Proposed(revision, conflict=outcome.key))
         return wire.encode(wire.Proposed(revision, duplicate=outcome.response))
+
+    async def _enforce_filter(self, batch: Batch, secondary: str, extent: Extent) -> Batch:
+        """Return a secondary's batch, amended. Raise FailedPrecondition if it changes what the filter excludes."""
+        written = tuple(batch.written)
+        if self.amend_filters is not None and self.standings.filters:
+            try:
+                batch, filters = await self.amend_filters(batch, secondary)
+            except Sealed:
+                raise Unavailable("the primary is sealed, so it cannot check its paths filters: unseal it") from None
+            if secondary in filters:  # a namespace that the batch creates is only in the adapted filter
+                extent = extent_of(Mode.PERFORMANCE, filters[secondary])
+        if not all(map(extent.has, written)):
+            raise FailedPrecondition(
+                "this secondary may not write that, because its paths filter excludes the mount or namespace: send the"
+                " request to the primary"
+            )
+        return batch
 
     async def _superseded(self, caller: str, payload: bytes) -> bytes:
         message = wire.decode(payload, wire.Supersede)

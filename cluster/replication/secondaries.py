@@ -4,19 +4,25 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-from typing import TypeVar
 
 from msgspec.structs import replace
 
-from holdfast.cluster.replication.records import Filter, Invitation, Mode, Role, Secondary, Site, Standing
+from holdfast.cluster.replication.records import (
+    Filter,
+    Invitation,
+    Mode,
+    Role,
+    Secondary,
+    Site,
+    Standing,
+    reserve_filters,
+)
 from holdfast.cluster.replication.standing_changes import StandingChanges
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 from holdfast.storage.batch import Batch
 
 SECRET_BYTES = 32
 INVITATIONS_MAX, SECONDARIES_MAX = 16, 16
-
-T = TypeVar("T", Secondary, Invitation)
 
 
 class Secondaries(StandingChanges):
@@ -39,7 +45,7 @@ class Secondaries(StandingChanges):
         public_key: bytes = b"",
         mode: Mode = Mode.DR,
     ) -> bytes:
-        """Let a secondary in, once. Returns the secret of its token."""
+        """Let a secondary in, once. Returns the secret of its token. A filter for this id stays in force."""
         standing = self._primary(mode)
         now_ms = self._runtime.now_ms()
         valid = tuple(one for one in standing.invitations if one.expires_ms > now_ms and one.id != name)
@@ -47,6 +53,13 @@ class Secondaries(StandingChanges):
             raise AlreadyExists("there is a secondary of this id: revoke it first, or choose another id")
         if len(valid) >= INVITATIONS_MAX or len(standing.secondaries) >= SECONDARIES_MAX:
             raise FailedPrecondition(f"a primary has at most {SECONDARIES_MAX} secondaries: revoke one first")
+        inherited = self.filter_of(name) or Filter()
+        if inherited.active and mode is Mode.DR:
+            raise FailedPrecondition(
+                "this id has a paths filter, and a DR secondary receives all data: choose another id, or delete the"
+                " filter"
+            )
+        reserved = reserve_filters(one for one in standing.invitations if one.expires_ms <= now_ms and one.id != name)
         secret = self._runtime.random_bytes(SECRET_BYTES)
         invitation = Invitation(
             id=name,
@@ -54,8 +67,9 @@ class Secondaries(StandingChanges):
             expires_ms=now_ms + ttl_s * 1000,
             public_key=public_key,
             mode=mode,
+            filter=inherited,
         )
-        await self._store(replace(standing, invitations=(*valid, invitation)))
+        await self._store(replace(standing, invitations=(*reserved, *valid, invitation)))
         return secret
 
     async def admit(self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR) -> Secondary:
@@ -73,6 +87,7 @@ class Secondaries(StandingChanges):
         )
         left = tuple(one for one in standing.invitations if one is not found)
         others = tuple(one for one in standing.secondaries if one.site.cluster_id != site.cluster_id)
+        left += reserve_filters(one for one in standing.secondaries if one not in others)
         await self._store(replace(standing, invitations=left, secondaries=(*others, secondary)))
         return secondary
 
@@ -83,6 +98,8 @@ class Secondaries(StandingChanges):
         invitations = tuple(one for one in standing.invitations if one.id != name)
         if (secondaries, invitations) == (standing.secondaries, standing.invitations):
             raise NotFound("there is no secondary of this id: see the status")
+        holders: tuple[Secondary | Invitation, ...] = (*standing.secondaries, *standing.invitations)
+        invitations += reserve_filters(one for one in holders if one.id == name)
         announce_to = tuple(one for one in standing.announce_to if one != name)
         await self._store(
             replace(standing, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
@@ -92,12 +109,7 @@ class Secondaries(StandingChanges):
         """Change what a secondary gets, which may not have used its token yet. It learns so with its next question, and
         compares."""
         standing = self._primary(Mode.PERFORMANCE)
-
-        def changed(one: T) -> T:
-            return replace(one, filter=wanted) if one.id == name and one.mode is Mode.PERFORMANCE else one
-
-        secondaries, invitations = map(changed, standing.secondaries), map(changed, standing.invitations)
-        made = replace(standing, secondaries=tuple(secondaries), invitations=tuple(invitations))
+        made = standing.with_filters({name: wanted})
         if made == standing and self.filter_of(name) != wanted:
             raise NotFound("there is no performance secondary of this id: see the status")
         await self._store(made)

@@ -18,7 +18,7 @@ from holdfast.cluster.replication.backlog import Backlog, Part, Torn
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.extent import Extent, extent_of
 from holdfast.cluster.replication.ranges import Range, Stored, ranges
-from holdfast.cluster.replication.records import Secondary, Site, Standing
+from holdfast.cluster.replication.records import Secondary, Site, Standing, reserve_filters
 from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
@@ -227,6 +227,7 @@ class Source:
                 stop_writes_after_s=standing.stop_writes_after_s,
                 upstream=standing.upstream,
                 replicated=self.replicated_revision(),
+                reserved_filters=reserve_filters(standing.invitations),
                 siblings=tuple(one for one in standing.secondaries if one.id != asked.secondary),
             )
         )

@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Bookmark, Mode, Standing, decode
+from holdfast.cluster.replication.records import (
+    BOOKMARK_KEY,
+    STANDING_KEY,
+    Bookmark,
+    Filter,
+    Invitation,
+    Mode,
+    Secondary,
+    Standing,
+    decode,
+)
 
 OnChange = Callable[[Standing | None, Standing | None], None]
 """Called with the standing before and after a change, before anybody goes on who waits for it. Must not block."""
@@ -21,6 +31,8 @@ class Standings:
         """None in a cluster that does not replicate."""
         self.revision = 0
         """Of the record; 0 where there is none."""
+        self.filters: Mapping[str, Filter] = {}
+        """The active filters that this cluster enforces as a primary, by the id of the secondary or invitation."""
         self.whole = True
         """Whether the state is of one moment, as it always is but on a secondary while a copy is under way."""
 
@@ -58,6 +70,7 @@ class Standings:
             return
         before, self.revision = self.current, revision
         self.current = None if record is None else decode(record.value, Standing)
+        self.filters = {} if self.current is None or self.secondary else _active_filters(self.current)
         self._look()
         self._on_change(before, self.current)
 
@@ -70,3 +83,8 @@ class Standings:
     def _look(self) -> None:
         bookmark = self._raft.state.get(BOOKMARK_KEY) if self.secondary else None
         self.whole = bookmark is None or decode(bookmark.value, Bookmark).whole
+
+
+def _active_filters(standing: Standing) -> dict[str, Filter]:
+    holders: tuple[Secondary | Invitation, ...] = (*standing.invitations, *standing.secondaries)
+    return {one.id: one.filter for one in holders if one.filter.active}

@@ -27,6 +27,7 @@ from holdfast.cluster.replication.records import (
     Standing,
     Superseded,
     encode,
+    reserve_filters,
 )
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.secondaries import Secondaries
@@ -238,6 +239,7 @@ class Transitions(Secondaries):
             role=Role.PRIMARY,
             epochs=(*earlier, replace(new, promotion=promotion)),
             secondaries=tuple(secondaries.values()),
+            invitations=reserve_filters(one for one in part.invitations if one.id not in secondaries),
             announce_to=tuple(one.id for one in (*former, *left) if secondaries[one.id] is one),
             requests_since_ms=self._raft.cluster_time_ms if since_ms is None else since_ms,
             upstream=part.upstream,
@@ -363,6 +365,7 @@ class Transitions(Secondaries):
         if standing is None or part is None or part.primary is None or part.primary.cluster_id != said.site.cluster_id:
             return
         changed = replace(part, primary=said.site, stop_writes_after_s=said.stop_writes_after_s, siblings=said.siblings)
+        changed = replace(changed, invitations=said.reserved_filters)
         if part.mode is Mode.DR:
             if said.upstream is not None and part.shared_epochs[-1].id != said.upstream.epoch.id:
                 # The primary now follows a promoted cluster, and the next copy brings that cluster's shared data.

@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.cluster.raft.entries import Count
 from holdfast.cluster.replication.ranges import Range, Stored
-from holdfast.cluster.replication.records import Canary, Epoch, Mode, Secondary, Site, Standing
+from holdfast.cluster.replication.records import Canary, Epoch, Invitation, Mode, Secondary, Site, Standing
 from holdfast.storage.batch import Batch, Change
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
@@ -162,7 +162,8 @@ class Report(msgspec.Struct, frozen=True):
 class Reported(msgspec.Struct, frozen=True):
     """stamp: to be sent back with the next report. epochs, site, upstream: of the primary. head: the newest entry there
     is. siblings: the other secondaries.
-    replicated: the revision that all secondaries have reached; 0 from 0.2.0."""
+    replicated: the revision that all secondaries have reached; 0 from 0.2.0.
+    reserved_filters: the filters for ids that have no secondary at present."""
 
     stamp: float
     epochs: tuple[Epoch, ...]
@@ -172,6 +173,7 @@ class Reported(msgspec.Struct, frozen=True):
     upstream: Standing | None = None
     siblings: tuple[Secondary, ...] = ()
     replicated: Count = 0
+    reserved_filters: tuple[Invitation, ...] = ()
 
 
 class Supersede(msgspec.Struct, frozen=True):

@@ -1,116 +1,178 @@
-"""What a performance secondary gets, as people say it: by the paths of mounts and namespaces. What is stored of that
-are the beginnings of keys, which sealed nodes understand."""
+"""Paths filters at the primary: stores them, adapts them when mounts and namespaces change, and enforces them on the
+writes of performance secondaries."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
-from holdfast.cluster.replication.records import Filter, Invitation, Secondary
+from holdfast.cluster.replication.records import STANDING_KEY, Filter, Standing, encode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.mounts.table import MOUNTS_NAME, mount_table
-from holdfast.core.namespaces.table import Namespaces, stored_namespaces
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.core.mounts.table import MOUNTS_NAME
+from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
+from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.server.replication.filter_rules import (
+    Layout,
+    excluded_targets,
+    load_layout,
+    replace_filter,
+    update_filter,
+)
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch, Precondition, Put, Record
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 EVERY_S = 2.0
 
-_MOUNTS, _NAMESPACES = "shared/mount", "shared/ns"
-
 
 class PathFilters:
-    """Reads and changes them, on the leader of the primary. barrier: the open one; raises Sealed."""
+    """For the leader of the primary. barrier: returns the open barrier; raises Sealed."""
 
     def __init__(self, replication: Replication, consensus: Consensus, barrier: Callable[[], Barrier]) -> None:
         self._replication = replication
         self._consensus = consensus
         self._barrier = barrier
+        self._table_keys: tuple[tuple[bytes, int], frozenset[bytes]] | None = None
 
     async def set(self, name: str, paths: Sequence[str], *, allow: bool = False) -> None:
-        """Have a secondary get nothing below these paths; allow: nothing else of mounts and namespaces. Raises
-        InvalidArgument for one that is none of a mount or a namespace."""
-        places = await self._places()
-        prefixes = {path: prefix for prefix, path in places.items()}
-        wanted = [path.strip().strip("/") + "/" for path in paths]
-        for path in wanted:
-            if path not in prefixes:
-                raise InvalidArgument("paths must be those of mounts or namespaces, as they are listed", field="paths")
-        named = tuple(prefixes[path] for path in wanted)
-        await self._replication.transitions.filter(name, await self._rules(places, named, allow=allow))
+        """Exclude these mounts and namespaces from a secondary, or with `allow` all others. Raises InvalidArgument for
+        a path that is neither, and that the filter does not deny already."""
+        old, revision = self._filter_of(name), self._replication.standings.revision
+        layout = await self._layout()
+        targets = {target.path: target for target in layout.targets}
+        wanted = tuple(dict.fromkeys(path.strip().strip("/") + "/" for path in paths))
+        if any(path not in targets and (allow or path not in old.paths) for path in wanted):
+            raise InvalidArgument("paths must be those of mounts or namespaces, as they are listed", field="paths")
+        named = tuple(targets[path].prefix for path in wanted if path in targets)
+        new = replace_filter(old, Filter(allow=allow, named=named, paths=() if allow else wanted), layout)
+        new = await self._for_feature_level(new)
+        if self._replication.standings.revision != revision:
+            raise Conflict("the mounts or the replication setup changed at the same time: retry")
+        await self._replication.transitions.filter(name, new)
 
     async def shown(self, name: str) -> dict[str, Any]:
-        """The filter of a secondary. Raises NotFound."""
-        found = self._replication.transitions.filter_of(name)
-        if found is None:
-            raise NotFound("there is no performance secondary of this id: see the status")
-        places = await self._places()
-        paths = [places.get(prefix, "(gone)") for prefix in found.named]
-        return {"mode": "allow" if found.allow else "deny", "paths": paths}
+        """Return the filter of a secondary as the API shows it. Raises NotFound."""
+        found = self._filter_of(name)
+        by_prefix = {target.prefix: target.path for target in (await self._layout()).targets}
+        named = [by_prefix.get(prefix, "(gone)") for prefix in found.named]
+        paths = [*found.paths, *(path for path in named if path not in (*found.paths, "(gone)"))]
+        return {"mode": "allow" if found.allow else "deny", "paths": paths if found.paths else named}
 
     async def recipients(self, path: str) -> list[str]:
-        """The secondaries, of either kind, that get what is in the mount of this path."""
+        """Return the secondaries, of either kind, that receive the data of the mount at this path."""
         standing = self._replication.standings.current
-        prefix = next((prefix for prefix, place in (await self._places()).items() if place == path), None)
+        prefix = next((target.prefix for target in (await self._layout()).targets if target.path == path), None)
         if standing is None or prefix is None:
             return []
         return [one.id for one in standing.secondaries if extent_of(one.mode, one.filter).has(prefix)]
 
     async def step(self) -> float:
-        """Have filters follow the namespaces that were made since: until then no secondary that is filtered by
-        namespaces gets those. For the leader."""
-        standing = self._replication.standings.current
-        known: tuple[Secondary | Invitation, ...] = ()
-        if standing is not None:
-            known = (*standing.secondaries, *standing.invitations)
-        filtered = [one for one in known if one.filter.named]
-        if filtered and self._consensus.leads() and not self._replication.standings.secondary:
-            places = await self._places()
-            for one in filtered:
-                rules = await self._rules(places, one.filter.named, allow=one.filter.allow)
-                if rules != one.filter:
-                    await self._replication.transitions.filter(one.id, rules)
+        """Adapt the filters to changes that `amend` did not see, such as a restore, and prune their rules."""
+        standings = self._replication.standings
+        revision, filters = standings.revision, standings.filters
+        if filters and self._consensus.leads():
+            layout = await self._layout()
+            for name, old in filters.items():
+                new = await self._for_feature_level(update_filter(old, layout, prune=self._has_applied(name, layout)))
+                if new != old and standings.revision == revision:
+                    await self._replication.transitions.filter(name, new)
+                    return 0.0  # the other filters may have changed meanwhile
         return EVERY_S
 
-    async def _rules(self, places: Mapping[bytes, str], named: tuple[bytes, ...], *, allow: bool) -> Filter:
-        """What follows from the names for the namespaces that there are. Those made later are left out at first."""
-        barrier, namespaces = self._barrier(), await self._namespaces()
-        paths = [places[prefix] for prefix in named if prefix in places]
-        of_namespaces = {
-            barrier.physical(f"{_NAMESPACES}/{one.uuid}"): path for path, one in namespaces.by_path.items()
+    async def amend(self, batch: Batch, secondary: str = "") -> tuple[Batch, Mapping[str, Filter]]:
+        """Add the adapted filters to a batch that changes a mount table or the namespace table. Return the batch and
+        the filters that apply after it.
+
+        secondary: the id of the secondary that sent the batch. Raises FailedPrecondition if the batch changes a mount
+        or namespace that its filter excludes."""
+        standings = self._replication.standings
+        standing, revision, filters = standings.current, standings.revision, standings.filters
+        tables = (await self._load_table_keys()).intersection(batch.written)
+        if standing is None or not tables:
+            return batch, filters
+        txn = Transaction(self._consensus, self._barrier())
+        before = await load_layout(txn)
+        revisions = txn.revisions
+        if any(one.key in tables and one.revision != revisions.get(one.key) for one in batch.preconditions):
+            # Based on an outdated table. It is still proposed, because a retry must get its recorded response.
+            return replace(batch, preconditions=(*batch.preconditions, Precondition(STANDING_KEY, 0))), filters
+        try:
+            after = await load_layout(Transaction(_Overlay(self._consensus, batch), self._barrier()))
+        except Corruption:  # of the batch, which is no reason to stop this node
+            raise FailedPrecondition("the write contains a mount or namespace table that cannot be read") from None
+        if secondary in filters:
+            _check_unchanged(filters[secondary], before, after)
+        created = {target.prefix for target in after.targets} - {target.prefix for target in before.targets}
+        empty = {prefix for prefix in created if not await self._consensus.children(prefix, b"", 1)}
+        updated = {
+            name: await self._for_feature_level(update_filter(old, after, empty=empty)) for name, old in filters.items()
         }
-        without, within = [] if allow else list(named), list(named) if allow else []
-        if allow:
-            without.append(barrier.physical(_MOUNTS))
-        if allow or any(prefix in of_namespaces for prefix in named):
-            without.append(barrier.physical(_NAMESPACES))
-        for prefix, path in of_namespaces.items() if barrier.physical(_NAMESPACES) in without else ():
-            below = any(path.startswith(one) for one in paths if one in namespaces.by_path)
-            if below is allow:
-                within.append(prefix)
-            elif allow and any(one.startswith(path) for one in paths):  # what is allowed in there needs its policies
-                within.append(prefix)
-                without.append(barrier.physical(f"{_NAMESPACES}/{namespaces.by_path[path].uuid}/mount"))
-        return Filter(allow=allow, named=named, without=tuple(sorted(set(without))), within=tuple(sorted(set(within))))
+        return _with_standing(batch, standing, updated, revision), updated
 
-    async def _namespaces(self) -> Namespaces:
-        return await stored_namespaces(Transaction(self._consensus, self._barrier()))
-
-    async def _places(self) -> dict[bytes, str]:
-        """The mounts and namespaces by what the keys of their records begin with."""
-        barrier = self._barrier()
-        transaction, namespaces = Transaction(self._consensus, barrier), await self._namespaces()
-        found: dict[bytes, str] = {}
-        for path in ["", *namespaces.by_path]:
-            scope = ROOT if not path else namespaces.scope(path)
-            assert scope is not None
-            if path:
-                found[barrier.physical(f"{_NAMESPACES}/{scope.uuid}")] = path
-            if await transaction.get(scope.shared(MOUNTS_NAME)) is None:
-                continue  # a filter excluded the namespace from this cluster before it was promoted
-            for mount, what in (await mount_table(transaction, scope)).mounts.items():
-                found[barrier.physical(what.records(scope))] = path + mount
+    def _filter_of(self, name: str) -> Filter:
+        found = self._replication.transitions.filter_of(name)
+        if found is None:
+            raise NotFound("there is no performance secondary of this id: see the status")
         return found
+
+    def _has_applied(self, name: str, layout: Layout) -> bool:
+        standing, heard = self._replication.standings.current, self._replication.source.heard.get(name)
+        if standing is None or all(one.id != name for one in standing.secondaries):
+            return True  # it starts with a copy
+        return heard is not None and heard.report.revision >= layout.revision
+
+    async def _for_feature_level(self, chosen: Filter) -> Filter:
+        """Drop the version while a node may run 0.2.0: all nodes must give the extent the same name."""
+        level = await Transaction(self._consensus, self._barrier()).feature_level()
+        return chosen if level >= FeatureLevel.V0_3 else replace(chosen, version=b"")
+
+    async def _layout(self) -> Layout:
+        return await load_layout(Transaction(self._consensus, self._barrier()))
+
+    async def _load_table_keys(self) -> frozenset[bytes]:
+        """Return the physical keys of the namespace table and of all mount tables."""
+        barrier = self._barrier()
+        key = barrier.physical(TABLE_PATH)
+        source = key, self._replication.receiver.state.revision(key)
+        if self._table_keys is None or self._table_keys[0] != source:
+            namespaces = await stored_namespaces(Transaction(self._consensus, barrier))
+            scopes = (namespaces.scope(path) or ROOT for path in ("", *namespaces.by_path))
+            self._table_keys = source, frozenset((key, *(barrier.physical(one.shared(MOUNTS_NAME)) for one in scopes)))
+        return self._table_keys[1]
+
+
+class _Overlay:
+    """A Reader of single records as they will be after a batch."""
+
+    def __init__(self, consensus: Consensus, batch: Batch) -> None:
+        self._get = consensus.get
+        self.values, self.children = consensus.values, consensus.children
+        self._written: dict[bytes, Record | None] = {put.key: Record(put.value, 0) for put in batch.puts}
+        self._written |= dict.fromkeys(batch.deletes)
+
+    async def get(self, key: bytes) -> Record | None:
+        return self._written[key] if key in self._written else await self._get(key)
+
+
+def _check_unchanged(chosen: Filter, before: Layout, after: Layout) -> None:
+    """Raise FailedPrecondition if a change creates, alters, moves or removes anything that the filter excludes."""
+    old, new = (sorted(excluded_targets(chosen, layout), key=lambda one: one.path) for layout in (before, after))
+    dropped = tuple(after.dropping - before.dropping)
+    if old != new or any(target.prefix.startswith(dropped) for target in old):
+        raise FailedPrecondition(
+            "the paths filter of this secondary excludes the mount or namespace, or something in it: send the request"
+            " to the primary"
+        )
+
+
+def _with_standing(batch: Batch, standing: Standing, filters: Mapping[str, Filter], revision: int) -> Batch:
+    updated = standing.with_filters(filters)
+    puts = () if updated == standing else (Put(STANDING_KEY, encode(updated)),)
+    unchanged = Precondition(STANDING_KEY, revision)
+    return replace(batch, puts=(*batch.puts, *puts), preconditions=(*batch.preconditions, unchanged))

@@ -103,7 +103,9 @@ class Replicating(Replication):
 
     def path_filters(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> PathFilters:
         """What performance secondaries get, by paths. barrier: as above."""
-        return PathFilters(self, consensus, barrier)
+        filters = PathFilters(self, consensus, barrier)
+        self.amend_filters = filters.amend
+        return filters
 
     def govern(self, core: Core, watches: Watches) -> None:
         """Have the core serve what this cluster may serve. Before `start`."""
@@ -141,7 +143,7 @@ class Replicating(Replication):
         """This cluster is another thing to others than before."""
         standings, proposing = self.standings, self._proposing
         proposing.check = None if standings.current is None else self.check
-        proposing.propose_elsewhere = None
+        proposing.propose_elsewhere = self.commit_write if standings.filters else None
         self._core.check_retry = None if standings.current is None else self.check_retry
         if standings.closed:
             self._core.stop_serving(self.refuse, self.check_whole)
@@ -150,5 +152,5 @@ class Replicating(Replication):
             proposing.propose_elsewhere = self.shared_writes.propose
         else:
             self._core.stop_serving(None, None)
-        self._core.splits_writes = proposing.propose_elsewhere is not None
+        self._core.splits_writes = standings.secondary and not standings.closed
         self._watches.disturbed()

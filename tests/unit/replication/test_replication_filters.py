@@ -1,108 +1,205 @@
-"""What a performance secondary gets, as people say it: which secrets that lets through."""
+"""Paths filters: which secrets reach a performance secondary, and what it may change."""
 
-from types import SimpleNamespace
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+import structlog
+from support.core_node import settled
+from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.served_clusters import ServedCluster
+from support.virtual_time import virtual
 
-from holdfast.cluster.replication.extent import Extent
-from holdfast.cluster.replication.records import Filter, Mode, Secondary, Site
-from holdfast.proto.errors import InvalidArgument
-from holdfast.server.replication.filters import PathFilters
+from holdfast.cluster.replication.records import Filter, Mode
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.server.replication.filter_rules import load_layout
+from holdfast.storage.keys import successor
+from holdfast.storage.transaction import Transaction
 
-SITE = Site(cluster_id="", name="", authority="", nodes={})
-
-
-class Primary:
-    """A node with namespaces and mounts, whose secondary is filtered."""
-
-    def __init__(self, node: CoreNode) -> None:
-        self.node = node
-        self.chosen = Filter()
-        self.transitions, self.standings = self, self
-        self.secondary = False
-        self.filters = PathFilters(self, node.consensus, node.open_barrier)  # type: ignore[arg-type]
-
-    @property
-    def current(self) -> Any:
-        rome = Secondary(id="rome", site=SITE, mode=Mode.PERFORMANCE, filter=self.chosen)
-        return SimpleNamespace(secondaries=(rome,), invitations=())
-
-    async def filter(self, _name: str, wanted: Filter) -> None:
-        self.chosen = wanted
-
-    def filter_of(self, _name: str) -> Filter:
-        return self.chosen
-
-    async def put(self, *paths: str) -> None:
-        for path in paths:
-            mount, _, name = path.rpartition("/")
-            await self.node.ask("update", f"{mount}/data/{name}", {"data": {"a": 1}})
-
-    async def gets(self) -> set[str]:
-        """The mounts of which the secondary has secrets."""
-        extent, found = Extent(Mode.PERFORMANCE, self.chosen), set()
-        for prefix, path in (await self.filters._places()).items():
-            if not path.endswith("kv/") or not any(key.startswith(prefix) for key in self.node.consensus.records):
-                continue
-            has = {extent.has(key) for key in self.node.consensus.records if key.startswith(prefix)}
-            assert len(has) == 1
-            found |= {path} if has == {True} else set()
-        return found
+MOUNTS = ("kv/", "x-kv/", "a/kv/", "a/x-kv/", "a/b/kv/", "c/kv/")
+KV = {"type": "kv", "options": {"version": "2"}}
 
 
-async def primary() -> Primary:
-    node = await CoreNode().bootstrap()
-    for namespace in ("a", "a/b", "c"):
-        await node.ask("update", f"sys/namespaces/{namespace}")
-    made = Primary(node)
-    for mount in ("kv", "x-kv", "a/kv", "a/x-kv", "a/b/kv", "c/kv"):
-        namespace, _, name = mount.rpartition("/")
-        await node.ask(
-            "update", f"{namespace}/sys/mounts/{name}".lstrip("/"), {"type": "kv", "options": {"version": "2"}}
-        )
-        await made.put(f"{mount}/x")
-    return made
+class Sites:
+    """The primary `london` and its performance secondary `rome`."""
+
+    def __init__(self, london: ServedCluster, rome: ServedCluster, others: Sequence[KeyedCluster]) -> None:
+        self.london, self.rome, self.others = london, rome, others
+
+    async def prefixes(self) -> dict[str, bytes]:
+        layout = await load_layout(Transaction(self.london.consensus, self.london.open_barrier()))
+        return {target.path: target.prefix for target in layout.targets}
+
+    def stored_at_rome(self, prefix: bytes) -> bool:
+        return any(True for _ in self.rome.cluster.raft.state.stored_between(prefix, successor(prefix)))
+
+    async def received(self) -> set[str]:
+        """Let rome catch up, and return the mounts that it has records of."""
+        await self.rome.cluster.catch_up(self.london.cluster)
+        prefixes = await self.prefixes()
+        return {path for path, prefix in prefixes.items() if path.endswith("kv/") and self.stored_at_rome(prefix)}
+
+    async def set_filter(self, *paths: str, allow: bool = False) -> None:
+        await self.london.filters.set("rome", paths, allow=allow)
+        await self.rome.cluster.catch_up(self.london.cluster)
 
 
-@pytest.mark.parametrize(
-    ("allow", "paths", "left"),
-    [
-        (False, [], {"kv/", "x-kv/", "a/kv/", "a/x-kv/", "a/b/kv/", "c/kv/"}),
+@asynccontextmanager
+async def sites(*others: str) -> AsyncIterator[Sites]:
+    async with keyed_clusters("london", "rome", *others) as (first, second, *rest):
+        london, rome = await ServedCluster(first).bootstrap(), await ServedCluster(second).bootstrap()
+        for namespace in ("a", "a/b", "c"):
+            await london.ask("update", f"sys/namespaces/{namespace}")
+        await london.enable_kv(*(mount.removesuffix("/") for mount in MOUNTS))
+        await second.follow(first, Mode.PERFORMANCE)
+        rome.core.forget()
+        yield Sites(london, rome, rest)
+
+
+def count_copies(logged: Sequence[Any]) -> int:
+    return sum(entry["event"] == "replication_copies" for entry in logged)
+
+
+@virtual
+async def test_a_filter_sends_what_it_says_with_everything_in_a_namespace() -> None:
+    cases: list[tuple[bool, list[str], set[str]]] = [
         (False, ["kv"], {"x-kv/", "a/kv/", "a/x-kv/", "a/b/kv/", "c/kv/"}),
         (False, ["a/kv/", " /c/ "], {"kv/", "x-kv/", "a/x-kv/", "a/b/kv/"}),
         (False, ["a"], {"kv/", "x-kv/", "c/kv/"}),
         (True, ["kv", "a/b"], {"kv/", "a/b/kv/"}),
         (True, ["a/kv"], {"a/kv/"}),
         (True, [], set()),
-    ],
-)
-async def test_a_filter_lets_through_what_it_says_with_all_that_is_in_a_namespace(
-    allow: bool, paths: list[str], left: set[str]
-) -> None:
-    there = await primary()
-    await there.filters.set("rome", paths, allow=allow)
-    assert await there.gets() == left
-    for mount in ("kv/", "x-kv/", "a/kv/", "a/x-kv/", "a/b/kv/", "c/kv/"):
-        assert await there.filters.recipients(mount) == (["rome"] if mount in left else [])
-    shown = [path.strip().strip("/") + "/" for path in paths]
-    assert await there.filters.shown("rome") == {"mode": "allow" if allow else "deny", "paths": shown}
+        (False, [], set(MOUNTS)),
+    ]
+    async with sites() as both:
+        filters = both.london.filters
+        for allow, paths, sent in cases:
+            await both.set_filter(*paths, allow=allow)
+            assert await both.received() == sent, paths
+            assert {mount for mount in MOUNTS if await filters.recipients(mount) == ["rome"]} == sent
+            shown = [path.strip().strip("/") + "/" for path in paths]
+            assert await filters.shown("rome") == {"mode": "allow" if allow else "deny", "paths": shown}
+        with pytest.raises(InvalidArgument, match="as they are listed"):
+            await filters.set("rome", ["a/typo"])
 
 
-async def test_a_namespace_that_is_made_later_is_not_sent_before_it_is_known_where_it_belongs() -> None:
-    there = await primary()
-    await there.filters.set("rome", ["a"])
-    for namespace in ("a/new", "c/new"):
-        await there.node.ask("update", f"sys/namespaces/{namespace}")
-        await there.node.ask("update", f"{namespace}/sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
-        await there.put(f"{namespace}/kv/x")
-    before = await there.gets()
-    await there.filters.step()
-    assert await there.gets() - before == {"c/new/kv/"}
+@virtual
+async def test_a_denied_path_stays_denied_when_it_is_created_again_or_moved() -> None:
+    async with sites() as both:
+        london = both.london
+        await both.set_filter("kv", "c/kv", "a/b")
+        for path in ("sys/mounts/kv", "sys/namespaces/c", "a/sys/namespaces/b"):
+            await london.ask("delete", path)
+        await london.filters.step()
+        await both.set_filter("kv", "c/kv", "a/b")
+        for namespace in ("c", "a/b"):
+            await london.ask("update", f"sys/namespaces/{namespace}")
+        await london.enable_kv("kv", "c/kv", "c/x-kv", "a/b/kv")
+        assert await both.received() == {"x-kv/", "a/kv/", "a/x-kv/", "c/x-kv/"}
+        await london.ask("update", "sys/remount", {"from": "kv", "to": "moved-kv"})
+        await london.ask("update", "sys/remount", {"from": "x-kv", "to": "kv"})
+        assert await both.received() == {"a/kv/", "a/x-kv/", "c/x-kv/"}
+        assert (await london.filters.shown("rome"))["paths"] == ["kv/", "c/kv/", "a/b/", "moved-kv/"]
 
 
-async def test_a_path_that_is_none_is_refused() -> None:
-    there = await primary()
-    with pytest.raises(InvalidArgument, match="as they are listed"):
-        await there.filters.set("rome", ["a/typo"])
+@virtual
+async def test_a_mount_that_the_filter_has_not_seen_is_withheld_until_its_path_is_known() -> None:
+    async with sites() as both:
+        london = both.london
+        await both.set_filter("kv")
+        london.replication.amend_filters = None  # as after a restore
+        await london.ask("delete", "sys/mounts/kv")
+        await london.enable_kv("kv", "new-kv")
+        assert not await both.received() & {"kv/", "new-kv/"}
+        await london.filters.step()
+        assert await both.received() & {"kv/", "new-kv/"} == {"new-kv/"}
+
+
+@virtual
+async def test_creating_and_removing_mounts_and_namespaces_starts_no_copy() -> None:
+    async with sites() as both:
+        london, rome = both.london, both.rome
+        await both.set_filter("a", "kv")
+        rules = london.replication.standings.filters["rome"]
+        with structlog.testing.capture_logs() as logged:
+            await london.ask("update", "sys/namespaces/a/new")
+            await london.ask("update", "sys/namespaces/d")
+            await london.enable_kv("a/new/kv", "d/kv")
+            await rome.enable_kv("own-kv")
+            assert await both.received() == {"x-kv/", "c/kv/", "d/kv/", "own-kv/"}
+            prefixes = await both.prefixes()
+            rome.cluster.disconnect(london.cluster)
+            for path in ("sys/namespaces/d", "sys/mounts/own-kv", "a/sys/namespaces/new"):
+                await london.ask("delete", path)
+            await settled(london.housekeeper())
+            await london.filters.step()
+            rome.cluster.reconnect(london.cluster)
+            await both.received()
+            assert not both.stored_at_rome(prefixes["d/"]), "the deletions reach a secondary that was behind"
+            assert not both.stored_at_rome(prefixes["own-kv/"])
+            await asyncio.sleep(2)  # virtual time: rome reports
+            await london.filters.step()
+            await both.received()
+        assert london.replication.standings.filters["rome"].within == rules.within
+        assert not count_copies(logged)
+
+
+@virtual
+async def test_the_primary_rejects_changes_to_what_the_filter_excludes() -> None:
+    async with sites() as both:
+        london, rome = both.london, both.rome
+        await london.enable_kv("gone")
+        await both.set_filter("kv", "c/kv", "a/b", "gone")
+        await london.ask("delete", "sys/mounts/gone")
+        await both.received()
+        before = await both.prefixes()
+        for operation, path, data in [
+            ("delete", "sys/mounts/kv", {}),
+            ("update", "sys/mounts/kv/tune", {"description": "changed"}),
+            ("update", "sys/remount", {"from": "kv", "to": "elsewhere"}),
+            ("update", "sys/remount", {"from": "x-kv", "to": "gone"}),
+            ("update", "sys/mounts/gone", KV),
+            ("delete", "sys/namespaces/c", {}),
+            ("update", "kv/data/y", {"data": {"a": 1}}),
+        ]:
+            with pytest.raises(FailedPrecondition, match="paths filter"):
+                await rome.ask(operation, path, data)
+        assert await both.prefixes() == before
+        await rome.ask("delete", "sys/mounts/x-kv")
+        await rome.ask("update", "sys/namespaces/d")
+        assert {"x-kv/", "d/"} & (await both.prefixes()).keys() == {"d/"}
+
+
+@virtual
+async def test_a_filter_outlives_revocation_new_tokens_and_failover() -> None:
+    async with sites("paris") as both:
+        london, (paris,) = both.london, both.others
+        transitions = london.replication.transitions
+        await both.set_filter("kv")
+        chosen = transitions.filter_of("rome")
+        await transitions.revoke("rome")
+        for name in ("rome", "rome", "other"):
+            await transitions.invite(name, ttl_s=1, mode=Mode.PERFORMANCE)
+            await asyncio.sleep(2)
+        with pytest.raises(FailedPrecondition, match="has a paths filter"):
+            await transitions.invite("rome", ttl_s=1)
+        await paris.follow(london.cluster)
+        await asyncio.sleep(2)
+        await paris.promote()
+        promoted = paris.parts["a"].transitions
+        secret = await promoted.invite("rome", ttl_s=60, mode=Mode.PERFORMANCE)
+        assert (await promoted.admit(secret, b"", both.rome.replication.site(), Mode.PERFORMANCE)).filter == chosen
+
+
+@virtual
+async def test_a_filter_stored_by_0_2_0_learns_its_paths() -> None:
+    async with sites() as both:
+        london, prefix = both.london, (await both.prefixes())["kv/"]
+        stored = Filter(named=(prefix,), without=(prefix,))
+        await london.replication.transitions.filter("rome", stored)
+        await london.filters.step()
+        await london.ask("delete", "sys/mounts/kv")
+        await london.enable_kv("kv")
+        assert await both.received() == set(MOUNTS) - {"kv/"}

@@ -1,0 +1,157 @@
+"""Translates a paths filter into rules about key prefixes, which sealed nodes can apply.
+
+The rules fail closed: wherever a mount or namespace could be excluded, they exclude every prefix and then list those
+that are sent. Data whose path the rules do not know yet therefore stays at the primary."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection
+from dataclasses import dataclass
+
+import msgspec
+from msgspec.structs import replace
+
+from holdfast.cluster.replication.extent import Extent, extent_of
+from holdfast.cluster.replication.records import Filter, Mode
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
+from holdfast.core.namespaces.table import Namespace, stored_namespaces
+from holdfast.storage.transaction import Transaction
+
+_MOUNTS, _NAMESPACES = "shared/mount", "shared/ns"
+
+
+@dataclass(frozen=True)
+class Target:
+    """A mount or namespace. path: from the root namespace. prefix: of the physical keys of its records.
+    container: the prefix under which it is stored with others of its kind."""
+
+    path: str
+    prefix: bytes
+    container: bytes
+    entry: Mount | Namespace
+
+    @property
+    def local(self) -> bool:
+        """Whether it is a local mount, whose records are never sent."""
+        return isinstance(self.entry, Mount) and self.entry.local
+
+
+@dataclass(frozen=True)
+class Layout:
+    """All mounts and namespaces of a cluster.
+
+    mount_containers: the prefix of each namespace's mounts, by the namespace's path.
+    dropping: the prefixes of removed mounts and namespaces whose records are still being deleted.
+    revision: of the latest change to a table."""
+
+    targets: tuple[Target, ...]
+    namespace_container: bytes
+    mount_containers: dict[str, bytes]
+    dropping: frozenset[bytes]
+    revision: int
+
+    def paths_of(self, prefixes: Collection[bytes]) -> list[str]:
+        """Return the present paths of the targets with these prefixes."""
+        return [target.path for target in self.targets if target.prefix in prefixes]
+
+
+async def load_layout(txn: Transaction) -> Layout:
+    """Read the namespace table and all mount tables. Raises Corruption."""
+    namespaces, namespace_container = await stored_namespaces(txn), txn.physical(_NAMESPACES)
+    targets: list[Target] = []
+    containers: dict[str, bytes] = {}
+    dropping = list(namespaces.dropping)
+    for path in ("", *namespaces.by_path):
+        scope = namespaces.scope(path) or ROOT
+        containers[path] = txn.physical(f"{_NAMESPACES}/{scope.uuid}/mount" if path else _MOUNTS)
+        if path:
+            prefix = txn.physical(f"{_NAMESPACES}/{scope.uuid}")
+            targets.append(Target(path, prefix, namespace_container, namespaces.by_path[path]))
+        record = await txn.get(scope.shared(MOUNTS_NAME))
+        if record is None:
+            continue  # a filter excluded the namespace from this cluster before it was promoted
+        table = MountTable.decode(record)
+        dropping += table.dropping
+        for name, mount in table.mounts.items():
+            targets.append(Target(path + name, txn.physical(mount.records(scope)), containers[path], mount))
+    revision = max(txn.revisions.values())
+    return Layout(tuple(targets), namespace_container, containers, frozenset(map(txn.physical, dropping)), revision)
+
+
+def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:
+    """Return the mounts and namespaces that a filter excludes.
+
+    A deny filter applies to its paths, and to what it names even after a move. An allow filter applies only to what it
+    names: a different mount at the same path is not sent."""
+    named = tuple(layout.paths_of(chosen.named))
+    if not chosen.allow:
+        return [target for target in layout.targets if target.path.startswith((*chosen.paths, *named))]
+
+    def is_sent(target: Target) -> bool:
+        # An allowed mount needs the policies of the namespaces that contain it.
+        contains_named = isinstance(target.entry, Namespace) and any(one.startswith(target.path) for one in named)
+        return target.local or contains_named or target.path.startswith(named)
+
+    return [target for target in layout.targets if not is_sent(target)]
+
+
+def replace_filter(old: Filter, wanted: Filter, layout: Layout) -> Filter:
+    """Return `wanted` with its rules, to be stored in place of `old`."""
+    if not wanted.active:
+        return Filter()
+    if (wanted.allow, {*wanted.named}, {*wanted.paths}) == (old.allow, {*old.named}, {*old.paths}):
+        return update_filter(old, layout)
+    return _with_new_version(_with_rules(wanted, layout), old)
+
+
+def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (), prune: bool = False) -> Filter:
+    """Return a filter with its rules adapted to a layout. The version changes only if the secondary has to compare.
+
+    empty: prefixes that have no records yet, so that the feed alone brings all of them.
+    prune: whether the secondary has applied the layout. Until then it needs the rules for removed targets, to receive
+    the deletions of their records."""
+    if not old.allow and not old.paths:  # stored by 0.2.0, which did not store paths
+        paths = tuple(layout.paths_of(old.named))
+        return _with_new_version(_with_rules(replace(old, paths=paths), layout), old) if paths else old
+    new = old
+    if not old.allow:
+        named = set(old.named)
+        kept = (target for target in layout.targets if target.prefix in named or target.path in old.paths)
+        new = replace(old, named=tuple(target.prefix for target in kept))
+    new = _with_rules(new, layout)
+    known = {layout.namespace_container, *layout.mount_containers.values(), *(one.prefix for one in layout.targets)}
+    dropping = tuple(layout.dropping)
+
+    def add_removed(rules: tuple[bytes, ...], old_rules: tuple[bytes, ...]) -> tuple[bytes, ...]:
+        removed = (rule for rule in old_rules if rule not in known and (not prune or rule.startswith(dropping)))
+        return tuple(sorted({*rules, *removed}))
+
+    new = replace(new, without=add_removed(new.without, old.without), within=add_removed(new.within, old.within))
+    before, after = _extent(old), _extent(new)
+    if any(before.has(one.prefix) != after.has(one.prefix) and one.prefix not in empty for one in layout.targets):
+        return _with_new_version(new, old)
+    return replace(new, version=before.name)
+
+
+def _with_rules(chosen: Filter, layout: Layout) -> Filter:
+    excluded = {target.prefix for target in excluded_targets(chosen, layout)}
+    named = tuple(layout.paths_of(chosen.named))
+    without = {layout.namespace_container, layout.mount_containers[""]}
+    for path, container in layout.mount_containers.items():
+        wholly_allowed = chosen.allow and path.startswith(named)
+        if not wholly_allowed and any(one.startswith(path) for one in (*chosen.paths, *named)):
+            without.add(container)
+    closed = (target for target in layout.targets if target.container in without and not target.local)
+    within = {target.prefix for target in closed if target.prefix not in excluded}
+    return replace(chosen, without=tuple(sorted(without)), within=tuple(sorted(within)))
+
+
+def _with_new_version(new: Filter, old: Filter) -> Filter:
+    material = msgspec.msgpack.encode((_extent(old).name, new.without, new.within))
+    return replace(new, version=hashlib.blake2b(material, digest_size=8).digest())
+
+
+def _extent(chosen: Filter) -> Extent:
+    return extent_of(Mode.PERFORMANCE, chosen)

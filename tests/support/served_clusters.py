@@ -1,0 +1,51 @@
+"""A keyed cluster with a real core, for tests of replication that need mounts, namespaces and engines."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Self
+
+from support.core_node import CoreNode
+from support.keyed_clusters import KeyedCluster
+
+from holdfast.cluster.raft.consensus import Outcome
+from holdfast.core.plugin import Engine
+from holdfast.server.replication.filters import PathFilters
+from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
+from holdfast.server.telemetry.metrics import Metrics
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch
+from holdfast.storage.transaction import Transaction
+
+
+class ServedCluster(CoreNode):
+    """Serves requests from a KeyedCluster's state. It does not survive a restart of that cluster."""
+
+    def __init__(self, cluster: KeyedCluster, engines: Sequence[Engine] = ()) -> None:
+        self.cluster, self.replication = cluster, cluster.parts["a"]
+        consensus: Any = MeasuredConsensus(cluster.raft, Metrics(version="test"), cluster.runtime("a"))
+        consensus.node_id, consensus.propose_elsewhere = "a", self._propose
+        super().__init__(consensus, engines=engines)
+        self.filters = PathFilters(self.replication, consensus, self.open_barrier)
+        self.replication.amend_filters = self.filters.amend
+
+    def open_barrier(self) -> Barrier:
+        return self.cluster.seal.barrier
+
+    async def _propose(self, batch: Batch, *, timeout_s: float, **_more: object) -> Outcome:
+        return await self.replication.commit_write(batch, timeout_s=timeout_s)
+
+    async def bootstrap(self) -> Self:
+        """Create the default mounts and a root token. A performance secondary keeps the token."""
+        txn = Transaction(self.consensus, self.open_barrier())
+        self.token = await self.core.bootstrap(txn)
+        await self.consensus.propose(txn.batch(), timeout_s=10)
+        return self
+
+    async def enable_kv(self, *mounts: str) -> None:
+        """Enable KV engines, each with one secret named `x`. mounts: paths from the root namespace."""
+        for mount in mounts:
+            namespace, _, name = mount.rpartition("/")
+            path = f"{namespace}/sys/mounts/{name}".lstrip("/")
+            await self.ask("update", path, {"type": "kv", "options": {"version": "2"}})
+            await self.ask("update", f"{mount}/data/x", {"data": {"a": 1}})
