@@ -8,10 +8,7 @@ late or not at all is asked again with the same lines, so it may see a line twic
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import http.client
-import socket
-import ssl
+import functools
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -20,6 +17,8 @@ from urllib.parse import urlsplit
 from holdfast.audit_devices.delivery import Refused, Sender
 from holdfast.audit_devices.socket import write_timeout_s
 from holdfast.audit_devices.syslog import trusting
+from holdfast.common import http
+from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
@@ -68,7 +67,8 @@ class _Settings:
 
     def __init__(self, options: Mapping[str, str]) -> None:
         given = parse(options, _OPTIONS)
-        self.host, self.port, self.tls, self.target = _parts(given["uri"])
+        self.uri = given["uri"]
+        self.tls, self.target = _parts(self.uri)
         self.ca_file = _file(given, "ca_file")
         if self.ca_file and not self.tls:
             raise InvalidArgument('ca_file goes with "https://" only', field="ca_file")
@@ -78,21 +78,20 @@ class _Settings:
         self.timeout_s = write_timeout_s(given["write_timeout"])
 
 
-def _parts(uri: str) -> tuple[str, int, bool, str]:
-    """Host, port, whether TLS, and what is asked for."""
+def _parts(uri: str) -> tuple[bool, str]:
+    """Validate the URI. Return whether it uses TLS, and its path and query."""
     wrong = InvalidArgument('uri must be "http://host[:port]/path" or "https://…", without a user', field="uri")
     if not uri.isascii() or any(not "!" <= character <= "~" for character in uri):
         raise wrong
     try:
         parts = urlsplit(uri)
-        port = parts.port
+        parts.port  # noqa: B018  (raises for an invalid port)
     except ValueError:
         raise wrong from None
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.fragment or "@" in parts.netloc:
         raise wrong
-    tls = parts.scheme == "https"
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    return parts.hostname, port or (443 if tls else 80), tls, target
+    return parts.scheme == "https", target
 
 
 def _file(given: Mapping[str, str], name: str) -> str:
@@ -103,18 +102,15 @@ def _file(given: Mapping[str, str], name: str) -> str:
 
 
 class _Posts:
-    """A Transport over one kept-alive HTTP connection. One thread at a time uses it: the standard library's client
-    blocks."""
+    """A Transport over one keep-alive HTTP connection. The client blocks, so each connection has its own thread."""
 
     def __init__(self, settings: _Settings) -> None:
         self._settings = settings
-        self._headers = {"Content-Type": "application/x-ndjson", "User-Agent": "holdfast"}
-        self._context: ssl.SSLContext | None = None
-        if settings.tls:
-            self._context = trusting(settings.ca_file)
+        self._headers = {"Content-Type": "application/x-ndjson"}
+        self._context = trusting(settings.ca_file) if settings.tls else None
         if settings.authorization_file:
             self._headers["Authorization"] = _authorization(settings.authorization_file)
-        self._connection: http.client.HTTPConnection | None = None
+        self._connection: http.Connection | None = None
         self._thread: ThreadPoolExecutor | None = None
         self.acknowledges = True
 
@@ -122,16 +118,10 @@ class _Posts:
         """See Transport."""
         if self._connection is not None:
             return False
-        settings = self._settings
-        if self._context is None:
-            made = http.client.HTTPConnection(settings.host, settings.port, timeout=settings.timeout_s)
-        else:
-            made = http.client.HTTPSConnection(
-                settings.host, settings.port, timeout=settings.timeout_s, context=self._context
-            )
+        made = http.Connection(self._settings.uri, tls=self._context, proxy=node_proxy())
         self._connection, self._thread = made, ThreadPoolExecutor(1, thread_name_prefix="audit-http")
         try:
-            await asyncio.get_running_loop().run_in_executor(self._thread, made.connect)
+            await asyncio.get_running_loop().run_in_executor(self._thread, made.connect, self._settings.timeout_s)
         except BaseException:
             await self.close()
             raise
@@ -140,12 +130,9 @@ class _Posts:
     async def send(self, lines: Sequence[bytes]) -> None:
         """See Transport."""
         body = b"".join(line + b"\n" for line in lines)
-        try:
+        status = await self._post(body)
+        if status in _UNAUTHORIZED and await self._authorized_anew():
             status = await self._post(body)
-            if status in _UNAUTHORIZED and await self._authorized_anew():
-                status = await self._post(body)
-        except http.client.HTTPException as error:
-            raise ConnectionError(f"the receiver did not answer in HTTP: {type(error).__name__}") from None
         if 200 <= status < 300:
             return
         if 300 <= status < 500 and status not in _AGAIN:
@@ -154,8 +141,11 @@ class _Posts:
 
     async def _post(self, body: bytes) -> int:
         assert self._connection is not None
-        asked = self._connection, self._settings.target, body, self._headers
-        return await asyncio.get_running_loop().run_in_executor(self._thread, _post, *asked)
+        limits = http.Limits(self._settings.timeout_s, _ANSWER_BYTES_MAX, truncate=True)
+        post = functools.partial(
+            self._connection.request, "POST", self._settings.target, limits=limits, body=body, headers=self._headers
+        )
+        return (await asyncio.get_running_loop().run_in_executor(self._thread, post)).status
 
     async def _authorized_anew(self) -> bool:
         """Read the authorization again, after a refusal. Returns whether it was renewed."""
@@ -171,22 +161,10 @@ class _Posts:
     async def close(self) -> None:
         """See Transport."""
         connection, thread, self._connection, self._thread = self._connection, self._thread, None, None
-        if connection is not None and connection.sock is not None:
-            with contextlib.suppress(OSError):
-                connection.sock.shutdown(socket.SHUT_RDWR)  # ends what the thread waits for, if it does
         if connection is not None and thread is not None:
+            connection.abort()
             thread.submit(connection.close)
             thread.shutdown(wait=False)
-
-
-def _post(connection: http.client.HTTPConnection, target: str, body: bytes, headers: Mapping[str, str]) -> int:
-    """The status of one POST."""
-    connection.request("POST", target, body, dict(headers))
-    answer = connection.getresponse()
-    answer.read(_ANSWER_BYTES_MAX)
-    if not answer.isclosed():
-        connection.close()
-    return answer.status
 
 
 def _authorization(path: str) -> str:

@@ -18,6 +18,7 @@ from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.common.durations import seconds
+from holdfast.common.proxy import Proxy
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.gateways.aws.names import AwsPlaces
 from holdfast.gateways.azure.places import AzurePlaces
@@ -201,6 +202,17 @@ class LeaseSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     revocations_per_s: Annotated[int, msgspec.Meta(ge=1, le=100_000)] = 250
 
 
+class ProxySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The HTTP proxy for requests to external services. Peers, metadata services and ACME validation never use it.
+
+    url: the proxy, as http://HOST:PORT.
+    no_proxy: domains (with their subdomains), IP addresses and CIDR networks that are contacted directly.
+    """
+
+    url: str
+    no_proxy: tuple[str, ...] = ()
+
+
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A whole node.yaml. Paths are absolute and `advertise` is filled in once `load` has returned it."""
 
@@ -219,10 +231,17 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     chaos: ChaosSettings = ChaosSettings()
     leases: LeaseSettings = LeaseSettings()
     max_lease_ttl: str | int | float = "768h"  # where a mount does not say; the leader's counts
+    outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
     hsm: HsmSettings | None = None  # where keys may be that never leave it; see cluster/hsm/
     azure: AzurePlaces = AzurePlaces()
     aws: AwsPlaces = AwsPlaces()
+
+
+def outbound_proxy(config: NodeConfig) -> Proxy | None:
+    """Return the configured proxy, if any. Raises ValueError if the setting is invalid."""
+    settings = config.outbound_proxy
+    return None if settings is None else Proxy(settings.url, settings.no_proxy)
 
 
 def binds(config: NodeConfig) -> dict[str, str]:

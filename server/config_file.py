@@ -39,6 +39,7 @@ from holdfast.server.config import (
     election_timeout_limit_s,
     election_timeout_s,
     longest_ttl_s,
+    outbound_proxy,
     parse_address,
 )
 from holdfast.server.snapshots import snapshot_config
@@ -196,6 +197,10 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
             found.append(("max_lease_ttl", "must be from 1m to 87600h"))
     except ValueError as error:
         found.append(("max_lease_ttl", str(error)))
+    try:
+        outbound_proxy(config)
+    except ValueError as error:
+        found.append(("outbound_proxy", str(error)))
     if not LOG_TAIL_MIN <= config.raft.log_tail <= LOG_TAIL_MAX:
         found.append(("raft.log_tail", f"must be from {LOG_TAIL_MIN} to {LOG_TAIL_MAX} entries"))
     if all(field != "seal.quorum_loss_grace" for field, _ in found):

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NoReturn
 import click
 
 import holdfast
+from holdfast.common import proxy
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.diagnose.command import diagnose
 from holdfast.server.exits import EXIT_ERROR, EXIT_FATAL
@@ -46,6 +47,7 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
       holdfastd diagnose --config /etc/holdfast/node.yaml
       holdfastd dev
     """
+    proxy.export(None)  # no command uses a proxy from the environment
     if context.invoked_subcommand is not None:
         if config is not None or check_config:
             raise click.UsageError(f"--config and --check-config cannot be used with '{context.invoked_subcommand}'.")
@@ -209,11 +211,13 @@ def _load(path: Path) -> NodeConfig:
 
 def _run(config: NodeConfig, file: Path) -> int:
     _prepare_process(inspectable=config.chaos.throwaway)
+    from holdfast.server.config import outbound_proxy
     from holdfast.server.event_loop import run_loop
     from holdfast.server.lifecycle import run
     from holdfast.server.memory import lock_memory
     from holdfast.server.telemetry.logging import configure
 
+    proxy.export(outbound_proxy(config))
     configure(config.log, node_id=config.node_id)
     lock_memory(config.memory_lock)
     return run_loop(run(config, config_file=file.resolve()))

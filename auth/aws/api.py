@@ -119,7 +119,7 @@ def _client(access: Access) -> tuple[Any, Any]:
             "asking EC2 and IAM needs a library: pip install 'holdfast-secrets[aws]' on every node"
         ) from None
     settings = Config(
-        connect_timeout=TIMEOUT_S, read_timeout=TIMEOUT_S, retries={"total_max_attempts": 1}, proxies={},
+        connect_timeout=TIMEOUT_S, read_timeout=TIMEOUT_S, retries={"total_max_attempts": 1},
         parameter_validation=False,
     )  # fmt: skip
     session, key = Session(), Credentials(access.access_key, access.secret_key)

@@ -1,6 +1,6 @@
-"""Asking a server that an auth method's configuration names: JSON over TLS, with bounds on time and size.
+"""Requests to a server that an auth method's configuration names, limited in time and size.
 
-A node goes to that address and nowhere else: no proxy, and no redirect. These functions block; call them by
+Redirects are not followed, and the node's outbound proxy applies. `ask` and `fetch` block: call them through
 `HandlerContext.compute`.
 """
 
@@ -8,33 +8,24 @@ from __future__ import annotations
 
 import asyncio
 import json
-import ssl
-import urllib.error
-import urllib.parse
-import urllib.request
 from collections.abc import Callable, Container, Sequence
-from http.client import HTTPException, HTTPMessage
-from typing import IO, Any
+from typing import Any
 
-from holdfast.common.tls import describe_failure, tls_reason
+from holdfast.common import http
+from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_url, split, trust_of
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 __all__ = ["LOOPBACK", "RETRY_S", "ThrottledCall", "ask", "check_signed_url", "check_url", "fetch", "split", "trust_of"]
 
-TIMEOUT_S = 5.0
+TIMEOUT_S, TOTAL_TIMEOUT_S = 5.0, 15.0
+"""How long a server may be silent, and how long a whole request may take."""
+
 BYTES_MAX = 1024 * 1024
 
 RETRY_S = 10
 """How long `ThrottledCall` holds to an answer."""
-
-
-class _NoRedirect(urllib.request.HTTPRedirectHandler):
-    def redirect_request(
-        self, req: urllib.request.Request, fp: IO[bytes], code: int, msg: str, headers: HTTPMessage, newurl: str
-    ) -> None:
-        """The configuration says where the node goes."""
 
 
 class ThrottledCall:
@@ -103,24 +94,27 @@ def fetch(
     with it if that is `told`.
 
     who: how errors call the server. Raises Unavailable, which quotes nothing of what was sent or answered."""
-    request = urllib.request.Request(url, body or None, dict(headers))  # noqa: S310  (see check_url)
-    opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trust_of(ca_pem, "ca")), _NoRedirect()
-    )
+    sent = dict(headers)
+    if body and "content-type" not in map(str.lower, sent):
+        sent["Content-Type"] = "application/x-www-form-urlencoded"
     try:
-        with opener.open(request, timeout=TIMEOUT_S) as answer:
-            found = answer.read(BYTES_MAX + 1)
-    except urllib.error.HTTPError as error:
-        with error:
-            if error.code in refusals:
-                return error.read(BYTES_MAX) if told else None
-        raise Unavailable(f"{who} answers with HTTP status {error.code}") from None
-    except (OSError, HTTPException) as error:
-        wrapped = error.reason if isinstance(error, urllib.error.URLError) else None
-        reason = wrapped if isinstance(wrapped, OSError) else error
-        if isinstance(reason, ssl.SSLCertVerificationError):
-            raise Unavailable(f"{who} has a certificate that is not trusted ({tls_reason(reason)})") from None
-        raise Unavailable(f"{who} cannot be asked: {describe_failure(reason)}") from None
-    if len(found) > BYTES_MAX:
-        raise Unavailable(f"{who} answers with more than {BYTES_MAX} bytes")
-    return bytes(found)
+        response = http.request(
+            "POST" if body else "GET",
+            url,
+            limits=http.Limits(TOTAL_TIMEOUT_S, BYTES_MAX, TIMEOUT_S),
+            body=body or None,
+            headers=sent,
+            tls=trust_of(ca_pem, "ca"),
+            proxy=node_proxy(),
+        )
+    except http.UntrustedCertificate as error:
+        raise Unavailable(f"{who} has a certificate that is not trusted ({error}): check the configured CA") from None
+    except http.ResponseTooLarge:
+        raise Unavailable(f"{who} returned more than {BYTES_MAX} bytes") from None
+    except http.HttpError as error:
+        raise Unavailable(f"{who} cannot be reached: {error}") from None
+    if 200 <= response.status < 300:
+        return response.body
+    if response.status in refusals:
+        return response.body if told else None
+    raise Unavailable(f"{who} returned HTTP status {response.status}")

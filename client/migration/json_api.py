@@ -1,8 +1,7 @@
-"""Reading a JSON API over HTTP that may be slow, busy or away for a while: connections that are kept, and patience."""
+"""Reads a JSON API that may be slow, busy or briefly unavailable, with keep-alive connections and retries."""
 
 from __future__ import annotations
 
-import http.client
 import secrets
 import ssl
 import threading
@@ -12,28 +11,28 @@ from typing import Any, Self
 from urllib.parse import urlsplit
 
 from holdfast.client.local_errors import LocalError
-from holdfast.common import json_codec
+from holdfast.common import http, json_codec
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 SILENCE_S_MAX = 60.0
+REQUEST_S_MAX = 600.0
 PATIENCE_S = 300.0
-"""How long a request is repeated, once the source has answered one."""
+"""How long a request is retried once the source has responded to any request."""
 
 FIRST_PATIENCE_S = 5.0
-"""How long the first one is: its address may be wrong."""
+"""How long the first request is retried. This is short because the address may be wrong."""
 
 _PAUSE_S_MAX = 30.0
 
 _PASSING = frozenset({408, 412, 425, 429, 472, 473, 502, 503, 504})
-"""Statuses after which a request may succeed later: there are too many, or a server is behind, sealed or restarting."""
+"""Retryable statuses: the server is rate limiting, lagging, sealed or restarting."""
 
 
 class JsonApi:
-    """address: `https://host:port`, or http. headers: sent with every request; never shown. told: called with why a
-    request has to wait.
+    """A client of the migration source. headers: sent with every request. told: called with the reason for each retry.
 
-    Threads may share it; each has a connection of its own. A redirect is not followed: headers hold a token.
+    Thread-safe: each thread has its own connection. Redirects are not followed, because the headers contain a token.
     """
 
     def __init__(
@@ -53,23 +52,22 @@ class JsonApi:
             port = 0
         if place.scheme not in ("http", "https") or not place.hostname or port == 0 or place.username:
             raise LocalError(
-                "the address of the source is none: write https://host:port, without a user.", field="source"
+                "the source address is invalid: use https://host:port, without a user name.", field="source"
             )
         self.address = f"{place.scheme}://{place.netloc}"
-        self._host, self._port, self._secure = place.hostname, port, place.scheme == "https"
         self._base = place.path.rstrip("/")
         self._headers = dict(headers)
         self._tls = tls
         self._sleep, self._clock, self._told = sleep, clock, told
         self._own = threading.local()
-        self._connections: list[http.client.HTTPConnection] = []
+        self._connections: list[http.Connection] = []
         self._patience_s = FIRST_PATIENCE_S
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exc: object) -> None:
-        """End all connections."""
+        """Close all connections."""
         for connection in self._connections:
             connection.close()
 
@@ -77,8 +75,9 @@ class JsonApi:
         return f"<JsonApi {self.address}>"
 
     def get(self, path: str, *, method: str = "GET") -> tuple[int, Any]:
-        """The status and the JSON of an answer: 200 or 404. Raises PermissionDenied, Unavailable after PATIENCE_S, and
-        HoldfastError for anything else; none repeats the path."""
+        """Return the status (200, 204 or 404) and the JSON of a response.
+
+        Raises PermissionDenied, Unavailable after PATIENCE_S, or HoldfastError. No error contains the path."""
         began, pause = self._clock(), 0.25
         while True:
             status, answer, asked_s = self._once(path, method)
@@ -86,56 +85,48 @@ class JsonApi:
                 self._patience_s = PATIENCE_S
                 return status, self._parsed(answer)
             if status in (401, 403):
-                raise PermissionDenied(f"the source refuses this to the token ({status})")
+                raise PermissionDenied(f"the source denied the token access ({status})")
             if 300 <= status < 400:
-                raise Unavailable(f"{self.address} redirects ({status}): name the address of the node that serves")
+                raise Unavailable(f"{self.address} redirects ({status}): use the address of the active node")
             if status and status not in _PASSING:
-                raise HoldfastError(f"the source answered {status}")
-            why = f"it answers {status}" if status else answer.decode()
+                raise HoldfastError(f"the source returned HTTP status {status}")
+            why = f"HTTP status {status}" if status else answer.decode()
             if self._clock() - began > self._patience_s:
-                raise Unavailable(f"the source {self.address} does not serve: {why}")
+                raise Unavailable(f"the source {self.address} is unavailable: {why}")
             self._told(f"waiting for the source: {why}")
             self._sleep(max(asked_s, pause * (0.5 + secrets.randbelow(1000) / 1000)))
             pause = min(pause * 2, _PAUSE_S_MAX)
 
     def _once(self, path: str, method: str) -> tuple[int, bytes, float]:
-        """Status, body, and for how many seconds the server asks to be left alone; status 0 and why, without one."""
-        connection: http.client.HTTPConnection | None = getattr(self._own, "connection", None)
+        """Return the status, the body and Retry-After in seconds; without a response, status 0 and the reason."""
+        connection: http.Connection | None = getattr(self._own, "connection", None)
         if connection is None:
-            connection = self._own.connection = self._connect()
+            connection = self._own.connection = http.Connection(self.address, tls=self._tls)
             self._connections.append(connection)
+        limits = http.Limits(REQUEST_S_MAX, ANSWER_BYTES_MAX, SILENCE_S_MAX)
         try:
-            connection.request(method, f"{self._base}{path}", headers=self._headers)
-            response = connection.getresponse()
-            body = response.read(ANSWER_BYTES_MAX + 1)
-        except ssl.SSLCertVerificationError as problem:
-            raise LocalError(
-                f"the certificate of {self.address} is not trusted: {problem.verify_message}.", field="source"
-            ) from None
-        except (OSError, http.client.HTTPException) as problem:
-            connection.close()
-            return 0, (getattr(problem, "strerror", None) or type(problem).__name__).encode(), 0.0
-        if len(body) > ANSWER_BYTES_MAX:
-            connection.close()
-            raise HoldfastError(f"an answer of the source is larger than {ANSWER_BYTES_MAX} bytes")
+            response = connection.request(method, f"{self._base}{path}", limits=limits, headers=self._headers)
+        except http.UntrustedCertificate as error:
+            raise LocalError(f"the certificate of {self.address} is not trusted: {error}.", field="source") from None
+        except http.ResponseTooLarge:
+            raise HoldfastError(f"a response from the source is larger than {ANSWER_BYTES_MAX} bytes") from None
+        except http.HttpError as error:
+            return 0, str(error).encode(), 0.0
         wait = response.headers.get("Retry-After", "")
-        return response.status, body, min(float(wait), PATIENCE_S) if wait.isdecimal() else 0.0
-
-    def _connect(self) -> http.client.HTTPConnection:
-        if self._secure:
-            return http.client.HTTPSConnection(self._host, self._port, timeout=SILENCE_S_MAX, context=self._tls)
-        return http.client.HTTPConnection(self._host, self._port, timeout=SILENCE_S_MAX)
+        return response.status, response.body, min(float(wait), PATIENCE_S) if wait.isdecimal() else 0.0
 
     def _parsed(self, body: bytes) -> Any:
         try:
             return json_codec.loads(body) if body.strip() else None
         except (ValueError, RecursionError):
-            raise HoldfastError(f"{self.address} does not answer with JSON: is it the API of the source?") from None
+            raise HoldfastError(
+                f"{self.address} did not return JSON: check that it is the source's API address"
+            ) from None
 
 
 def found(answer: tuple[int, Any]) -> Any:
-    """The JSON of an answer. Raises NotFound for 404."""
+    """Return the JSON of a response. Raises NotFound for 404."""
     status, body = answer
     if status == 404:
-        raise NotFound("the source has it no more")
+        raise NotFound("the item no longer exists in the source")
     return body

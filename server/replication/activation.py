@@ -1,5 +1,5 @@
-"""The one call by which a cluster becomes a secondary: over the primary's API port, which the token vouches for. The
-root key comes back encrypted to a key that is made for this call."""
+"""The request that activates a secondary cluster. It goes to the primary's API port, which is verified with the CA in
+the activation token. The primary returns the root key, encrypted to a key that is generated for this request."""
 
 from __future__ import annotations
 
@@ -8,15 +8,14 @@ import binascii
 import json
 import ssl
 from collections.abc import Callable
-from http.client import HTTPException, HTTPSConnection
 
 import msgspec
 
 from holdfast.cluster.replication.records import Epoch, Mode, Site, Standing
 from holdfast.cluster.seal.key_transfer import KeyRequest
+from holdfast.common import http
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied, Unavailable
-from holdfast.server.config import parse_address
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.feature_level import FeatureLevel
@@ -29,7 +28,7 @@ ANSWER_BYTES_MAX = 1024 * 1024
 
 
 class ActivationRequest(Redacted, frozen=True):
-    """What the new secondary says. site: its own. mode: what it is to be for, as the token says.
+    """The new secondary's request. site: the secondary's. mode: the replication mode in the token.
     supported_level: its highest feature level. Release 0.2.0 omits it."""
 
     secret: bytes
@@ -40,8 +39,8 @@ class ActivationRequest(Redacted, frozen=True):
 
 
 class ActivationResponse(msgspec.Struct, frozen=True):
-    """What it is given. root_key: see key_transfer. keyring: as all clusters have it. site: the primary. upstream: see
-    Standing. exported_keys: see `Keyring.export_keys`."""
+    """The primary's response. root_key: see key_transfer. keyring: shared by all clusters. site: the primary's.
+    upstream: see Standing. exported_keys: see `Keyring.export_keys`."""
 
     root_key: bytes
     keyring: bytes
@@ -56,21 +55,24 @@ class ActivationResponse(msgspec.Struct, frozen=True):
 
 
 def pack(message: ActivationRequest | ActivationResponse) -> str:
-    """A message as a member of JSON."""
+    """Encode a message as a string for a JSON field."""
     return base64.b64encode(msgspec.msgpack.encode(message)).decode()
 
 
 def unpack(text: str) -> ActivationRequest:
-    """What a new secondary says. Raises InvalidArgument."""
+    """Decode a secondary's request. Raises InvalidArgument."""
     try:
         return msgspec.msgpack.decode(base64.b64decode(text, validate=True), type=ActivationRequest)
     except (binascii.Error, ValueError, *MALFORMED):
-        raise InvalidArgument("request is not what another cluster sends", field="request") from None
+        raise InvalidArgument(
+            "request is not a valid activation request from a secondary cluster", field="request"
+        ) from None
 
 
 def activate(token: SecondaryToken, asked: ActivationRequest, *, say: Callable[[str], None]) -> ActivationResponse:
-    """Use a token at the first address that serves. Blocks. Raises PermissionDenied when the primary refuses it, and
-    Unavailable with what each address said."""
+    """Redeem an activation token at the first address that responds. Blocks.
+
+    Raises PermissionDenied if the primary rejects the token, and Unavailable with the failure of each address."""
     context = client_context(cadata=token.authority)
     problems: list[str] = []
     for address in token.addresses:
@@ -79,33 +81,38 @@ def activate(token: SecondaryToken, asked: ActivationRequest, *, say: Callable[[
         except Unavailable as error:
             problems.append(f"{address}: {error.message}")
             say(problems[-1])
-    raise Unavailable(f"no node of the primary could be asked ({'; '.join(problems)})")
+    raise Unavailable(f"no node of the primary could be reached ({'; '.join(problems)})")
 
 
 def _ask(address: str, context: ssl.SSLContext, asked: ActivationRequest) -> ActivationResponse:
-    host, port = parse_address(address)
-    connection = HTTPSConnection(host, port, timeout=ANSWER_S, context=context)
     try:
-        body = json.dumps({"request": pack(asked)})
-        connection.request("POST", f"/v1/{PATH}", body, {"Content-Type": "application/json", "Connection": "close"})
-        answer = connection.getresponse()
-        status, text = answer.status, answer.read(ANSWER_BYTES_MAX)
-    except (OSError, HTTPException) as error:
-        told = getattr(error, "verify_message", "") or getattr(error, "strerror", "") or type(error).__name__
-        raise Unavailable(str(told)) from None
-    finally:
-        connection.close()
+        response = http.request(
+            "POST",
+            f"https://{address}/v1/{PATH}",
+            limits=http.Limits(ANSWER_S, ANSWER_BYTES_MAX),
+            body=json.dumps({"request": pack(asked)}).encode(),
+            headers={"Content-Type": "application/json"},
+            tls=context,
+            proxy=None,  # the primary is a peer
+        )
+    except http.HttpError as error:
+        raise Unavailable(str(error)) from None
+    status, text = response.status, response.body
     try:
         found = json.loads(text)
         if status == 200:
             return msgspec.msgpack.decode(base64.b64decode(found["data"]["answer"]), type=ActivationResponse)
         message = "; ".join(found["errors"])
     except (ValueError, KeyError, TypeError, *MALFORMED):
-        raise Unavailable(f"it answers with something else (HTTP status {status})") from None
+        raise Unavailable(f"the response is not an activation response (HTTP status {status})") from None
     raise _refusal(status, message)
 
 
 def _refusal(status: int, message: str) -> HoldfastError:
     if status == 403:
-        return PermissionDenied(f"the primary refuses: {message}")
-    return FailedPrecondition(f"the primary refuses: {message}") if 400 <= status < 429 else Unavailable(message)
+        return PermissionDenied(f"the primary rejected the activation: {message}")
+    return (
+        FailedPrecondition(f"the primary rejected the activation: {message}")
+        if 400 <= status < 429
+        else Unavailable(message)
+    )

@@ -88,12 +88,12 @@ async def test_what_is_refused_leaves_nothing(kubernetes: KubeServer) -> None:
         await rig.ask("update", "kubernetes/creds/web", {"kubernetes_namespace": "nonsuch"})
     assert await rig.lease_records() == 0
     await rig.ask("update", "kubernetes/config", written(kubernetes)["config"] | {"service_account_jwt": "s3cr3t"})
-    with pytest.raises(FailedPrecondition, match="does not let this mount") as refused:
+    with pytest.raises(FailedPrecondition, match="denied this mount") as refused:
         await rig.ask("read", "kubernetes/check")
     assert "s3cr3t" not in repr(refused.value)
     weak = {"service_account_jwt": kubernetes.token("reader")}
     await rig.ask("update", "kubernetes/config", written(kubernetes)["config"] | weak)
-    with pytest.raises(FailedPrecondition, match="does not let"):
+    with pytest.raises(FailedPrecondition, match="denied this mount"):
         await rig.ask("read", "kubernetes/check")
 
 

@@ -208,7 +208,7 @@ def test_a_token_for_one_folder_is_enough(moving: Holdfast, vault: VaultServer) 
     told = moving("migrate vault -path=secret/mine", VAULT_TOKEN=token)
     assert "is the same" in told
     refused = moving("migrate vault -path=secret/mine", VAULT_TOKEN="none", code=2)
-    assert "refuses" in refused
+    assert "denied" in refused
     refused = moving("migrate vault -path=secret", VAULT_TOKEN=token, code=2)
     assert "folder secret/: failed: the token may not list it" in refused
 

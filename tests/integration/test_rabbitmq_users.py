@@ -56,7 +56,7 @@ async def test_what_is_refused_leaves_nothing_and_quotes_nothing(broker: RabbitM
     await rig.keep()
     assert not broker.users()
     connection = written(broker)["config/connection"] | {"password": "wrong-s3cr3t"}
-    with pytest.raises(FailedPrecondition, match="does not let this mount") as refused:
+    with pytest.raises(FailedPrecondition, match="denied this mount") as refused:
         await rig.ask("update", "rabbitmq/config/connection", connection)
     assert "s3cr3t" not in repr(refused.value)
 

@@ -1,5 +1,7 @@
-"""The nodes of the cluster, asked over HTTPS in place of somebody else: another one where one fails, and again where
-the cluster has no leader for a moment. A write takes effect once, as the client's do: all attempts carry one id.
+"""Forwards requests to the cluster's nodes over HTTPS, with failover and with retries while there is no leader.
+
+Writes are idempotent, as in the client: all attempts carry the same request ID. Only the connection setup comes from
+`common/http.py`, because a proxy passes headers on unchanged and streams responses of unlimited size and duration.
 """
 
 from __future__ import annotations
@@ -22,18 +24,19 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.retry import REQUEST_AGE_S_MAX
 from holdfast.client.session import RequestIds
 from holdfast.common.clock import elapsed_s
+from holdfast.common.http import Connection, TimedOut, UntrustedCertificate, translate
 from holdfast.common.tls import client_context
 
 WHOLE_BYTES_MAX = 8 * 1024 * 1024
-"""Answers up to this length are read at once; longer ones, and those whose length is not known, are passed on."""
+"""Responses up to this size are buffered. Larger ones, and those of unknown size, are streamed."""
 
 IDLE_MAX, IDLE_S_MAX = 32, 60.0
-"""How many connections are kept open for the next request, and for how long."""
+"""The number of idle connections per node, and their idle timeout."""
 
 PAUSE_S_MAX = 2.0
 
 _PASSING = (503, 504)
-"""Statuses of what is over in a moment, as when the cluster elects a leader."""
+"""Statuses of transient failures, such as a leader election."""
 
 _PIECE_BYTES = 64 * 1024
 _REQUEST_ID, _REQUEST_AGE = "x-holdfast-request-id", "x-holdfast-request-age-ms"
@@ -49,8 +52,8 @@ class _Idle:
     since_s: float
 
 
-class _Asking:
-    """A request in all its attempts. id: by which nodes know it again; "" where it must not be sent twice."""
+class _Attempts:
+    """A request across its attempts. id: lets nodes deduplicate it; "" if it must not be sent twice."""
 
     def __init__(self, request: Request, request_id: str) -> None:
         self.request = request
@@ -58,7 +61,7 @@ class _Asking:
         self._since_s: float | None = None
 
     def headers(self, now_s: float) -> Iterator[tuple[str, str]]:
-        """Of the next attempt. Nodes want to know how old the first one is."""
+        """Yield the headers of the next attempt, including the age of the first attempt."""
         yield from (one for one in self.request.headers if one[0].lower() not in _HOP_BY_HOP)
         if self.request.token:
             yield "X-Vault-Token", self.request.token
@@ -72,7 +75,7 @@ class _Asking:
 
 
 class _Failed(Exception):
-    """An attempt. sent: whether the node may have acted on it. lasts: whether it fails until somebody intervenes."""
+    """An attempt failed. sent: whether the node may have processed it. lasts: whether a retry cannot help."""
 
     def __init__(self, why: str, *, sent: bool, lasts: bool) -> None:
         super().__init__(why)
@@ -80,7 +83,7 @@ class _Failed(Exception):
 
 
 class Nodes:
-    """See the module. Raises LocalError when a file that config names cannot be used."""
+    """Connections to all nodes. The constructor raises LocalError if a TLS file cannot be used."""
 
     def __init__(
         self, config: ClientConfig, *, clock: Callable[[], float] = elapsed_s,
@@ -99,25 +102,25 @@ class Nodes:
         self._idle: dict[str, list[_Idle]] = {}
 
     def send(self, request: Request) -> Answer:
-        """The answer of the first node that has one. Raises Unreachable."""
+        """Return the response of the first available node. Raises Unreachable."""
         ends_s = self._clock() + self._patience_s
         pinned = request.path in _OF_ONE_NODE
         once = request.path.startswith("/v1/sys/") and request.method not in ("GET", "HEAD", "LIST")
-        asking = _Asking(request, "" if once or header(request.headers, _REQUEST_ID) else self._ids.next())
+        attempts = _Attempts(request, "" if once or header(request.headers, _REQUEST_ID) else self._ids.next())
         why = ""
         for attempt in range(1_000):
             targets = self._targets[:1] if pinned else self._targets[self._first :] + self._targets[: self._first]
-            silence_s = self._silence_s * 2**attempt if len(targets) > 1 and asking.id else self._patience_s
+            silence_s = self._silence_s * 2**attempt if len(targets) > 1 and attempts.id else self._patience_s
             busy, lasts = None, True
             for target in targets:
                 try:
-                    answer = self._ask(target, asking, max(0.1, min(silence_s, ends_s - self._clock())))
+                    answer = self._ask(target, attempts, max(0.1, min(silence_s, ends_s - self._clock())))
                 except _Failed as failure:
                     why, lasts = f"{target} {failure}", lasts and failure.lasts
-                    if failure.sent and not asking.id:
-                        raise Unreachable(f"{why}: whether this took effect is not known") from None
+                    if failure.sent and not attempts.id:
+                        raise Unreachable(f"{why}: the request may or may not have taken effect") from None
                     continue
-                if answer.status not in _PASSING or pinned or not asking.id:
+                if answer.status not in _PASSING or pinned or not attempts.id:
                     self._first = self._targets.index(target)
                     return answer
                 busy, lasts = answer, lasts and _is_sealed(answer)
@@ -129,31 +132,30 @@ class Nodes:
             if busy is not None:
                 return busy
             break
-        raise Unreachable(f"no node can be asked: {why}")
+        raise Unreachable(f"no node is available: {why}")
 
     def close(self) -> None:
-        """End the connections that nobody uses."""
+        """Close the idle connections."""
         with self._lock:
             idle, self._idle = self._idle, {}
         for several in idle.values():
             for one in several:
                 one.connection.close()
 
-    def _ask(self, target: str, asking: _Asking, timeout_s: float) -> Answer:
-        """Ask one node. Raises _Failed."""
-        connection = self._taken(target) if asking.id else None  # nothing can have been lost on one that is new
+    def _ask(self, target: str, attempts: _Attempts, timeout_s: float) -> Answer:
+        """Send the request to one node. Raises _Failed."""
+        connection = self._taken(target) if attempts.id else None  # a reused connection may turn out to be closed
         sent = False
         try:
             if connection is None:
-                connection = _Connection(target, self._tls, self._name, timeout_s)
-                connection.connect()
+                connection = self._connect(target, timeout_s)
             sock = connection.sock
             sock.settimeout(timeout_s)
-            connection.putrequest(asking.request.method, asking.request.target, skip_accept_encoding=True)
-            for name, value in asking.headers(self._clock()):
+            connection.putrequest(attempts.request.method, attempts.request.target, skip_accept_encoding=True)
+            for name, value in attempts.headers(self._clock()):
                 connection.putheader(name, value)
             sent = True
-            connection.endheaders(asking.request.body or None)
+            connection.endheaders(attempts.request.body or None)
             response = connection.getresponse()
             found = tuple((name, value) for name, value in response.getheaders() if name.lower() not in _HOP_BY_HOP)
             if response.length is None or response.length > WHOLE_BYTES_MAX:
@@ -163,14 +165,19 @@ class Nodes:
         except (OSError, http.client.HTTPException, ValueError) as problem:
             if connection is not None:
                 connection.close()
-            raise _Failed(
-                _reason(problem), sent=sent, lasts=isinstance(problem, ssl.SSLCertVerificationError)
-            ) from None
+            raise _Failed(_reason(problem), sent=sent, lasts=isinstance(problem, UntrustedCertificate)) from None
         self._give_back(target, connection, closes=response.will_close)
         return Answer(response.status, found, body)
 
+    def _connect(self, target: str, timeout_s: float) -> http.client.HTTPSConnection:
+        connection = http.client.HTTPSConnection(target, context=self._tls)
+        setup = Connection(f"https://{target}", tls=self._tls, server_name=self._name)
+        setup.connect(timeout_s)
+        connection.sock = setup.detach()
+        return connection
+
     def _taken(self, target: str) -> http.client.HTTPSConnection | None:
-        """An open connection that nobody uses."""
+        """Take an idle connection from the pool, if there is one."""
         with self._lock:
             idle = self._idle.get(target, [])
             while idle:
@@ -189,22 +196,8 @@ class Nodes:
         connection.close()
 
 
-class _Connection(http.client.HTTPSConnection):
-    """name: what to expect in the certificate in place of the address; "" for that."""
-
-    def __init__(self, target: str, tls: ssl.SSLContext, name: str, timeout_s: float) -> None:
-        host, _, port = target.rpartition(":")
-        super().__init__(host.strip("[]"), int(port), timeout=timeout_s, context=tls)
-        self._tls, self._name = tls, name or host.strip("[]")
-
-    def connect(self) -> None:
-        """Over TLS."""
-        http.client.HTTPConnection.connect(self)
-        self.sock = self._tls.wrap_socket(self.sock, server_hostname=self._name)
-
-
 def _has_ended(sock: socket.socket | None) -> bool:
-    """Whether the node has closed a connection on which nothing is to come."""
+    """Return whether the node has closed an idle connection."""
     if sock is None:
         return True
     sock.settimeout(0)
@@ -220,7 +213,7 @@ def _has_ended(sock: socket.socket | None) -> bool:
 def _pieces(
     target: str, connection: http.client.HTTPSConnection, response: http.client.HTTPResponse
 ) -> Iterator[bytes]:
-    """A long answer, as it comes. Raises Unreachable when it breaks off."""
+    """Stream a response body. Raises Unreachable if the connection breaks."""
     try:
         while piece := response.read1(_PIECE_BYTES):
             yield piece
@@ -231,16 +224,15 @@ def _pieces(
 
 
 def _is_sealed(answer: Answer) -> bool:
-    """By the words that stand for it in Vault's API. It will answer the same until somebody intervenes."""
+    """Return whether the response is Vault's error for a sealed node, which a retry does not fix."""
     return isinstance(answer.body, bytes) and b"Vault is sealed" in answer.body
 
 
 def _reason(problem: Exception) -> str:
-    if isinstance(problem, ssl.SSLCertVerificationError):
-        return f"shows a certificate that is not trusted ({problem.verify_message}): name the cluster's CA as ca_cert"
-    if isinstance(problem, TimeoutError):
-        return "does not answer"
-    return f"cannot be asked ({getattr(problem, 'strerror', None) or type(problem).__name__})"
+    error = translate(problem)
+    if isinstance(error, UntrustedCertificate):
+        return f"has a certificate that is not trusted ({error}): set ca_cert to the cluster's CA"
+    return "does not respond" if isinstance(error, TimedOut) else f"cannot be reached ({error})"
 
 
 def _tls(config: ClientConfig) -> ssl.SSLContext:
@@ -251,7 +243,7 @@ def _tls(config: ClientConfig) -> ssl.SSLContext:
             context.load_cert_chain(config.client_cert_file, config.client_key_file)
     except (OSError, ValueError) as problem:
         raise LocalError(
-            f"the files for TLS with the nodes cannot be used: {getattr(problem, 'strerror', None) or 'no PEM'}.",
+            f"the TLS files for the nodes cannot be used: {getattr(problem, 'strerror', None) or 'invalid PEM'}.",
             field="tls",
         ) from None
     return context

@@ -1,26 +1,25 @@
-"""`transit`: a key of another cluster's transit engine, by Vault's HTTP API over TLS.
+"""The `transit` auto-unseal provider: a key in another cluster's transit engine, used through Vault's HTTP API.
 
     POST /v1/<mount>/encrypt/<key>  {"plaintext": base64, "associated_data": base64}  -> {"data": {"ciphertext": text}}
     POST /v1/<mount>/decrypt/<key>  {"ciphertext": text, "associated_data": base64}   -> {"data": {"plaintext": base64}}
 
-Every server with this API will do (https://developer.hashicorp.com/vault/api-docs/secret/transit). The token is read
-from its file at each call, so that an agent can renew it. Redirects are not followed: they would take the token away.
+Any server with this API works (https://developer.hashicorp.com/vault/api-docs/secret/transit). The token file is read
+on every call, so that an agent can renew the token. Redirects are not followed, because they would leak the token.
 """
 
 from __future__ import annotations
 
 import base64
 import binascii
-import http.client
 import json
 import re
-import socket
 import ssl
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, urlsplit
 
 from holdfast.cluster.seal.providers.contract import (
+    CALL_TIMEOUT_S,
     SOCKET_TIMEOUT_S,
     Binding,
     Health,
@@ -30,7 +29,9 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import TransitCredentials, read_secret
 from holdfast.cluster.seal.providers.urls import check_https
-from holdfast.common.tls import client_context, tls_reason
+from holdfast.common import http
+from holdfast.common.proxy import node_proxy
+from holdfast.common.tls import client_context
 
 _ANSWER_BYTES_MAX = 64 * 1024
 _PORT = 8200
@@ -39,7 +40,7 @@ _HEADER_VALUE = re.compile(r"[\x21-\x7e]+")
 
 
 class TransitProvider:
-    """One key."""
+    """Wraps and unwraps with one transit key."""
 
     def __init__(self, *, address: str, mount: str, key: str, namespace: str, token_file: str, ca_file: str) -> None:
         self._address = address
@@ -50,23 +51,21 @@ class TransitProvider:
         self._ca_file = ca_file
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         text = self._ask("encrypt", {"plaintext": _base64(key), "associated_data": _base64(binding.aad)}, "ciphertext")
         if not text.isascii() or not text:
-            raise _strange()
+            raise _unexpected_response()
         return text.encode()
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         try:
             ciphertext = blob.decode("ascii")
         except UnicodeDecodeError:
-            raise ProviderError(Health.WRONG_KEY, "the stored wrap is not a transit ciphertext") from None
+            raise ProviderError(Health.WRONG_KEY, "the stored wrapped key is not a transit ciphertext") from None
         text = self._ask("decrypt", {"ciphertext": ciphertext, "associated_data": _base64(binding.aad)}, "plaintext")
         try:
             return base64.b64decode(text, validate=True)
         except (binascii.Error, ValueError):
-            raise _strange() from None
+            raise _unexpected_response() from None
 
     def _ask(self, operation: str, body: dict[str, str], wanted: str) -> str:
         status, answer = self._post(f"/v1/{self._mount}/{operation}/{quote(self._key, safe='')}", body)
@@ -75,36 +74,40 @@ class TransitProvider:
         try:
             value: Any = json.loads(answer)["data"][wanted]
         except (ValueError, KeyError, TypeError, RecursionError):
-            raise _strange() from None
+            raise _unexpected_response() from None
         if not isinstance(value, str):
-            raise _strange()
+            raise _unexpected_response()
         return value
 
     def _post(self, path: str, body: dict[str, str]) -> tuple[int, bytes]:
         headers = {"X-Vault-Token": self._token(), "X-Vault-Request": "true", "Content-Type": "application/json"}
         if self._namespace:
             headers["X-Vault-Namespace"] = self._namespace
-        place = urlsplit(self._address)
-        connection = http.client.HTTPSConnection(
-            place.hostname or "", place.port or _PORT, timeout=SOCKET_TIMEOUT_S, context=self._tls()
+        address = urlsplit(self._address)
+        url = (
+            f"https://{address.netloc}{path}" if address.port else f"https://{address.netloc.rstrip(':')}:{_PORT}{path}"
         )
+        limits = http.Limits(CALL_TIMEOUT_S, _ANSWER_BYTES_MAX, SOCKET_TIMEOUT_S, truncate=True)
         try:
-            connection.request("POST", path, json.dumps(body), headers)
-            response = connection.getresponse()
-            answer = response.read(_ANSWER_BYTES_MAX)
-        except ssl.SSLCertVerificationError as error:
+            response = http.request(
+                "POST",
+                url,
+                limits=limits,
+                body=json.dumps(body).encode(),
+                headers=headers,
+                tls=self._tls(),
+                proxy=node_proxy(),
+            )
+        except http.UntrustedCertificate as error:
             raise ProviderError(
-                Health.MISCONFIGURED, f"its certificate is not trusted ({tls_reason(error)}); see ca_file and address"
+                Health.MISCONFIGURED,
+                f"the transit server's certificate is not trusted ({error}); check ca_file and address",
             ) from None
-        except TimeoutError:
-            raise ProviderError(Health.TIMEOUT, f"it was silent for {SOCKET_TIMEOUT_S:g} s") from None
-        except (OSError, http.client.HTTPException) as error:
-            raise ProviderError(
-                Health.UNREACHABLE, f"it cannot be reached ({tls_reason(error) or _name(error)})"
-            ) from None
-        finally:
-            connection.close()
-        return response.status, answer
+        except http.TimedOut:
+            raise ProviderError(Health.TIMEOUT, "the transit server did not respond in time") from None
+        except http.HttpError as error:
+            raise ProviderError(Health.UNREACHABLE, f"the transit server cannot be reached ({error})") from None
+        return response.status, response.body
 
     def _token(self) -> str:
         try:
@@ -112,7 +115,7 @@ class TransitProvider:
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error)) from None
         if not _HEADER_VALUE.fullmatch(token):
-            raise ProviderError(Health.MISCONFIGURED, f"{self._token_file} does not hold a token")
+            raise ProviderError(Health.MISCONFIGURED, f"{self._token_file} does not contain a token")
         return token
 
     def _tls(self) -> ssl.SSLContext:
@@ -125,36 +128,32 @@ class TransitProvider:
 
 
 def _error_of(status: int, operation: str) -> ProviderError:
-    """The error that an HTTP status stands for (developer.hashicorp.com/vault/api-docs#http-status-codes)."""
+    """Map an HTTP status to an error (developer.hashicorp.com/vault/api-docs#http-status-codes)."""
     if status == 400 and operation == "decrypt":
-        message = "it cannot decrypt the wrap (400): the key, or the version of it that made the wrap, is not there"
+        message = "the transit server cannot decrypt the wrapped key (400): the key or key version no longer exists"
         return ProviderError(Health.WRONG_KEY, message)
     if status in (401, 403):
         return ProviderError(
             Health.REFUSED,
-            f"it refuses the token ({status}); renew it, and see that its policy allows encrypt and decrypt",
+            f"the transit server rejected the token ({status}); renew it and check that it may encrypt and decrypt",
         )
     if status in (400, 404, 405):
         return ProviderError(
-            Health.MISCONFIGURED, f"it has no such key or mount, or the key cannot {operation} ({status})"
+            Health.MISCONFIGURED,
+            f"the transit server has no such key or mount, or the key cannot {operation} ({status})",
         )
     if status == 503:
-        return ProviderError(Health.UNREACHABLE, "it is sealed or in maintenance (503)")
+        return ProviderError(Health.UNREACHABLE, "the transit server is sealed or in maintenance (503)")
     if 300 <= status < 400:
         return ProviderError(
-            Health.MISCONFIGURED, f"it redirects ({status}), which is not followed; give the address that serves"
+            Health.MISCONFIGURED,
+            f"the transit server redirects ({status}), which is not followed; use the active node's address",
         )
-    return ProviderError(Health.UNREACHABLE, f"it does not serve this now ({status})")
+    return ProviderError(Health.UNREACHABLE, f"the transit server is unavailable ({status})")
 
 
-def _strange() -> ProviderError:
-    return ProviderError(Health.FAILED, "its answer is not one of Vault's transit API; see the address and the mount")
-
-
-def _name(error: Exception) -> str:
-    if isinstance(error, socket.gaierror):
-        return "its name is not known"
-    return (error.strerror if isinstance(error, OSError) else None) or type(error).__name__
+def _unexpected_response() -> ProviderError:
+    return ProviderError(Health.FAILED, "the response is not from Vault's transit API; check address and mount")
 
 
 def _base64(data: bytes) -> str:
@@ -163,12 +162,12 @@ def _base64(data: bytes) -> str:
 
 def _check_path(text: str) -> None:
     if not all(_SEGMENT.fullmatch(segment) and segment.strip(".") for segment in text.split("/")):
-        raise ValueError("letters, digits, '_', '.', '-', and '/' between segments")
+        raise ValueError("must consist of letters, digits, '_', '.', '-', and '/' between segments")
 
 
 def _check_segment(text: str) -> None:
     if "/" in text:
-        raise ValueError("one name without '/'")
+        raise ValueError("must be a single name without '/'")
     _check_path(text)
 
 
@@ -186,12 +185,12 @@ def _open(parameters: Mapping[str, str], credentials: TransitCredentials, spent:
 
 TRANSIT = ProviderType(
     name="transit",
-    help="a key of another cluster's transit engine (Vault's API)",
+    help="a key in another cluster's transit engine (Vault's API)",
     parameters=(
-        Parameter("address", "https://HOST[:PORT], port 8200", required=True, check=check_https),
-        Parameter("key", "the key's name, of a type that authenticates (aes256-gcm96)", required=True,
+        Parameter("address", "https://HOST[:PORT]; the default port is 8200", required=True, check=check_https),
+        Parameter("key", "the name of an AEAD key, such as aes256-gcm96", required=True,
                   check=_check_segment),
-        Parameter("mount", "the engine's mount", default="transit", check=_check_path),
+        Parameter("mount", "the mount path of the transit engine", default="transit", check=_check_path),
         Parameter("namespace", "the namespace of the mount", check=_check_path),
     ),
     credentials=TransitCredentials,

@@ -1,53 +1,51 @@
-"""JSON over HTTPS with a server that a mount's configuration names, bounded in time and size.
+"""JSON over HTTPS with a server that a mount's configuration names, limited in time and size.
 
-A node goes to that address and nowhere else: no proxy, and no redirect. These functions block.
+Redirects are not followed, and the node's outbound proxy applies. These functions block.
 """
 
 from __future__ import annotations
 
 import functools
 import json
-import socket
 import ssl
 import urllib.parse
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
 
-from holdfast.common.tls import client_context, describe_failure, tls_reason
+from holdfast.common import http
+from holdfast.common.proxy import node_proxy
+from holdfast.common.tls import client_context
 from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
 BYTES_MAX = 1024 * 1024
-"""Of an answer."""
+"""The size limit of a response body."""
 
 STEP_S = 10.0
-"""How long a server may be silent, in seconds."""
+"""The connect and idle timeout, in seconds."""
 
 
 def split(url: str, field: str) -> urllib.parse.SplitResult:
-    """The parts of a URL. Raises InvalidArgument."""
+    """Split a URL into its parts. Raises InvalidArgument."""
     try:
         parts = urllib.parse.urlsplit(url)
-        parts.port  # noqa: B018  (raises for one that is none)
+        parts.port  # noqa: B018  (raises for an invalid port)
     except ValueError:
-        raise InvalidArgument(f"{field} is no URL", field=field) from None
+        raise InvalidArgument(f"{field} is not a valid URL", field=field) from None
     return parts
 
 
 def check_url(url: str, field: str) -> str:
-    """A URL whose answers can be trusted: with TLS, or of this machine. Raises InvalidArgument."""
+    """Return the URL if it uses TLS or a loopback host. Raises InvalidArgument."""
     parts = split(url, field)
     if parts.scheme == "https" and parts.hostname:
         return url
     if parts.scheme == "http" and parts.hostname in LOOPBACK:
         return url
-    raise InvalidArgument(
-        f"{field} must begin with https://: whoever is between could answer in its place", field=field
-    )
+    raise InvalidArgument(f"{field} must begin with https://: without TLS the responses could be forged", field=field)
 
 
 @functools.lru_cache(maxsize=64)
@@ -56,28 +54,28 @@ def _trust(ca_pem: str) -> ssl.SSLContext:
 
 
 def trust_of(ca_pem: str, field: str) -> ssl.SSLContext:
-    """Whom to trust; the system's authorities when none are given. Raises InvalidArgument."""
+    """Return a TLS context that trusts the given CAs, or else the system's. Raises InvalidArgument."""
     try:
         return _trust(ca_pem)
     except (ssl.SSLError, ValueError):
-        raise InvalidArgument(f"{field} holds no certificate in PEM", field=field) from None
+        raise InvalidArgument(f"{field} contains no PEM-encoded certificate", field=field) from None
 
 
 def quoted(*segments: str) -> str:
-    """A path of these segments, whatever they hold."""
+    """Join path segments, percent-encoding each."""
     return "".join(f"/{urllib.parse.quote(segment, safe='')}" for segment in segments)
 
 
 @dataclass(frozen=True)
 class Answer:
-    """What a server said. data: JSON; None for no content."""
+    """A server's response. data: the decoded JSON, or None for an empty body."""
 
     status: int
     data: Any = field(repr=False)
 
 
 class Refused(NothingDone):
-    """By a server, with an HTTP status."""
+    """The server rejected the request with a 4xx status."""
 
     def __init__(self, status: int, error: HoldfastError) -> None:
         super().__init__(error)
@@ -86,7 +84,7 @@ class Refused(NothingDone):
 
 @dataclass(frozen=True)
 class Server:
-    """Who is asked. name: how errors call it. headers: of every request; they may say who asks."""
+    """A JSON API. name: identifies the server in errors. headers: sent with every request; may hold credentials."""
 
     name: str
     url: str
@@ -103,30 +101,27 @@ class Server:
         taken: Container[int] = (),
         content_type: str = "application/json",
     ) -> Answer:
-        """What a request is answered with. path: below the URL, quoted. body: JSON; text goes as it is.
+        """Send a request and return the response. No error quotes the request or the response.
 
-        taken: the statuses that are an answer beside those of success. Others are refusals: those of 400 to 499 say
-        that nothing was done, and raise NothingDone, as a server that cannot be reached does; for the rest, nobody
-        knows, and it is Unavailable. No error quotes what was sent or answered."""
+        path: relative to the URL, and percent-encoded. body: encoded as JSON, unless it is a string.
+        taken: the statuses besides 2xx that are returned instead of raised.
+
+        Raises NothingDone if the server is unreachable or rejects the request (4xx except 429), and Unavailable if the
+        outcome is unknown."""
         sent = body if isinstance(body, str) else json.dumps(body)
         headers = {"Accept": "application/json", **self.headers, "Connection": "close"}
         if body is not None:
             headers["Content-Type"] = content_type
-        connection = self._connected(until)
-        try:
-            until.remaining_s()  # a node that stood still sends nothing late
-            connection.request(
-                method,
-                f"{urllib.parse.urlsplit(self.url).path.rstrip('/')}{path}",
-                None if body is None else sent.encode(),
-                headers,
-            )
-            answer = connection.getresponse()
-            status, text = answer.status, answer.read(BYTES_MAX)
-        except (OSError, HTTPException) as error:
-            raise Unavailable(f"{self.name} did not answer ({describe_failure(error)}): see that it works") from None
-        finally:
-            connection.close()
+        target = f"{urllib.parse.urlsplit(self.url).path.rstrip('/')}{path}"
+        with self._connect(until) as connection:
+            limits = http.Limits(until.remaining_s(), BYTES_MAX, STEP_S)  # raises, so a paused node sends nothing late
+            try:
+                response = connection.request(
+                    method, target, limits=limits, body=None if body is None else sent.encode(), headers=headers
+                )
+            except http.HttpError as error:
+                raise Unavailable(f"{self.name} did not respond ({error}): check that it is healthy") from None
+        status, text = response.status, response.body
         if not 200 <= status < 300 and status not in taken:
             raise self._refusal(status)
         try:
@@ -134,27 +129,19 @@ class Server:
         except (ValueError, RecursionError):
             if status in taken:
                 return Answer(status, None)
-            raise Unavailable(f"{self.name} answers with something that is no JSON: see its address") from None
+            raise Unavailable(f"{self.name} returned a response that is not JSON: check its URL") from None
 
-    def _connected(self, until: Deadline) -> HTTPConnection:
-        parts = urllib.parse.urlsplit(self.url)
-        left_s = min(STEP_S, until.remaining_s())
-        host = parts.hostname or ""
-        connection = (
-            HTTPSConnection(host, parts.port, timeout=left_s, context=trust_of(self.ca_pem, "ca"))
-            if parts.scheme == "https"
-            else HTTPConnection(host, parts.port, timeout=left_s)
-        )
+    def _connect(self, until: Deadline) -> http.Connection:
+        timeout_s = min(STEP_S, until.remaining_s())
         try:
-            connection.connect()
-        except ssl.SSLCertVerificationError as error:
-            problem = f"has a certificate that is not trusted ({tls_reason(error)})"
-            raise NothingDone(Unavailable(f"{self.name} {problem}: see the configuration")) from None
-        except (OSError, HTTPException) as error:
-            kind = "its name is not known" if isinstance(error, socket.gaierror) else describe_failure(error)
-            raise NothingDone(
-                Unavailable(f"{self.name} cannot be reached ({kind}): see its address, and that it runs")
-            ) from None
+            connection = http.Connection(self.url, tls=trust_of(self.ca_pem, "ca"), proxy=node_proxy())
+            connection.connect(timeout_s)
+        except http.UntrustedCertificate as error:
+            problem = f"has a certificate that is not trusted ({error}): check the configured CA certificate"
+            raise NothingDone(Unavailable(f"{self.name} {problem}")) from None
+        except http.HttpError as error:
+            problem = f"cannot be reached ({error}): check its URL and that it is running"
+            raise NothingDone(Unavailable(f"{self.name} {problem}")) from None
         return connection
 
     def _refusal(self, status: int) -> Exception:
@@ -162,13 +149,13 @@ class Server:
             return Refused(
                 status,
                 FailedPrecondition(
-                    f"{self.name} does not let this mount do it (HTTP status {status}): see the account in its"
+                    f"{self.name} denied this mount access (HTTP status {status}): check the account in the mount's"
                     " configuration"
                 ),
             )
         if status == 429 or status >= 500 or status < 400:
-            return Unavailable(f"{self.name} answers with HTTP status {status}: try again later")
+            return Unavailable(f"{self.name} returned HTTP status {status}: retry later")
         return Refused(
             status,
-            FailedPrecondition(f"{self.name} refuses what the role asks for (HTTP status {status}): see the role"),
+            FailedPrecondition(f"{self.name} rejected the request (HTTP status {status}): check the role"),
         )

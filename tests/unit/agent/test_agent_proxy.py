@@ -363,7 +363,7 @@ def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: No
     with proxy(tmp_path, down, patience_s=0.3) as ask:
         status, found, _ = ask()
         assert status == 500
-        assert b"no node can be asked" in found
+        assert b"no node is available" in found
 
 
 def test_a_cluster_that_waits_for_somebody_is_not_waited_for(tmp_path: Path, node: Node) -> None:

@@ -330,7 +330,7 @@ async def test_an_ocsp_server_is_asked_and_its_silence_refuses_by_choice(tmp_pat
         await node.ask("update", "auth/cert/certs/web", {"ocsp_fail_open": True})
     await login(node, held)
     await node.ask("update", "auth/cert/certs/web", {"ocsp_fail_open": False})
-    assert "cannot be asked" in await refused(node, held)
+    assert "cannot be reached" in await refused(node, held)
 
 
 @pytest.mark.parametrize(

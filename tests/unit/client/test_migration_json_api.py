@@ -65,7 +65,7 @@ def test_a_busy_source_is_waited_for_as_long_as_it_asks(source: tuple[JsonApi, W
     assert (status, str(body["a"])) == (200, "3.10")
     assert waiting.waits[0] == 17
     assert 0 < waiting.waits[1] < 17
-    assert waiting.reasons == ["waiting for the source: it answers 429", "waiting for the source: it answers 503"]
+    assert waiting.reasons == ["waiting for the source: HTTP status 429", "waiting for the source: HTTP status 503"]
 
 
 def test_a_source_that_stays_away_ends_the_run(source: tuple[JsonApi, Waiting]) -> None:

@@ -112,7 +112,7 @@ async def test_dns_is_asked_for_the_hash_of_the_answer(names: DnsServer) -> None
         await check(asked)
     record = names.records["_acme-challenge.www.example.com", "TXT"]
     record.append('"of another order"')
-    with pytest.raises(Problem, match="not that of this challenge"):
+    with pytest.raises(Problem, match="does not match this challenge"):
         await check(asked)
     record.append(f'"{b64(hashlib.sha256(b"token.thumbprint").digest())}"')
     await check(asked)

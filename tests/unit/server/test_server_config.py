@@ -404,6 +404,12 @@ def test_a_disk_reserve_that_is_no_size_is_refused(given: object) -> None:
         parse(yaml.safe_dump({**good(), "disk_reserve": given}), FILE)
 
 
+@pytest.mark.parametrize("given", [{"url": "proxy:3128"}, {"url": "http://proxy:3128", "no_proxy": ["a,b"]}, {}])
+def test_an_invalid_outbound_proxy_is_rejected(given: object) -> None:
+    with pytest.raises(ConfigError, match="outbound_proxy"):
+        parse(yaml.safe_dump({**good(), "outbound_proxy": given}), FILE)
+
+
 def test_auto_with_a_provider_is_taken_and_its_files_start_at_the_folder_of_the_file() -> None:
     config = good()
     config["seal"] = {

@@ -1,0 +1,340 @@
+"""The outbound HTTP client, built on urllib3's connections.
+
+Every request has a deadline that covers the whole response, and a size limit. The caller supplies the TLS context
+(see `tls.py`) and the proxy, if any. The client does not follow redirects, retry or decompress, and its errors never
+quote a request or a response. Name resolution is limited only by the system resolver's own timeouts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import http.client
+import io
+import logging
+import math
+import socket
+import ssl
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Self
+from urllib.parse import urlsplit, urlunsplit
+
+import urllib3
+from urllib3.connection import HTTPConnection
+
+from holdfast.common.proxy import Proxy
+from holdfast.common.tls import client_context, tls_reason
+
+USER_AGENT = "holdfast"
+
+_HEADER_BYTES_MAX = 256 * 1024
+_CHUNK_BYTES = 16 * 1024
+_FAILURES = (OSError, ValueError, http.client.HTTPException, urllib3.exceptions.HTTPError)
+
+logging.getLogger("urllib3.connection").setLevel(logging.ERROR)  # its warnings quote URLs and malformed headers
+
+
+class HttpError(ConnectionError):
+    """No complete response arrived. The message is a short reason, such as "Connection refused"."""
+
+
+class UntrustedCertificate(HttpError):
+    """The server's certificate failed verification. The message is OpenSSL's reason."""
+
+
+class TimedOut(HttpError):
+    """The deadline passed, or the server was silent for too long."""
+
+
+class ResponseTooLarge(HttpError):
+    """The response exceeds the size limit."""
+
+
+@dataclass(frozen=True)
+class Limits:
+    """The limits of one request.
+
+    total_s: the time for connecting, sending and receiving the whole response.
+    bytes_max: the size of the response body.
+    idle_s: the longest wait for any single step, such as connecting or receiving more data.
+    truncate: whether a larger body is cut off instead of raising ResponseTooLarge."""
+
+    total_s: float
+    bytes_max: int
+    idle_s: float = math.inf
+    truncate: bool = False
+
+
+@dataclass(frozen=True)
+class Response:
+    """An HTTP response. Header names are case-insensitive."""
+
+    status: int
+    headers: Mapping[str, str] = field(repr=False)
+    body: bytes = field(repr=False)
+
+
+def request(
+    method: str,
+    url: str,
+    *,
+    limits: Limits,
+    body: bytes | None = None,
+    headers: Mapping[str, str] | None = None,
+    tls: ssl.SSLContext | None = None,
+    proxy: Proxy | None = None,
+) -> Response:
+    """Send one request over a new connection. Blocks. Raises HttpError."""
+    with _translated():
+        parts = urlsplit(url)
+        target = urlunsplit(("", "", "", parts.query, ""))
+    with Connection(url, tls=tls, proxy=proxy) as connection:
+        headers = {"Connection": "close", **(headers or {})}
+        return connection.request(method, (parts.path or "/") + target, limits=limits, body=body, headers=headers)
+
+
+class Connection:
+    """A keep-alive connection to the scheme, host and port of a URL. Blocks, and serves one thread at a time.
+
+    tls: for https; the system's CAs are trusted without it.
+    server_name: the name to verify in the certificate, if not the URL's host.
+    proxy: used if it applies to the host."""
+
+    def __init__(
+        self, url: str, *, tls: ssl.SSLContext | None = None, server_name: str = "", proxy: Proxy | None = None
+    ) -> None:
+        with _translated():
+            parts = urlsplit(url)
+            if parts.scheme not in ("http", "https") or not parts.hostname:
+                raise HttpError("the URL must begin with http:// or https:// and name a host")
+            self._default_port = 443 if parts.scheme == "https" else 80
+            self._host, self._port = parts.hostname, parts.port or self._default_port
+        self._origin = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+        self._tls = (tls or client_context()) if parts.scheme == "https" else None
+        self._server_name = server_name or self._host.rstrip(".")
+        self._proxy = proxy if proxy is not None and proxy.applies_to(self._host) else None
+        self._http: HTTPConnection | None = None
+        self._socket: socket.socket | None = None
+        self._used = False
+        self._meter = _Meter()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self.close()
+
+    def connect(self, timeout_s: float) -> None:
+        """Connect ahead of `request`, for a caller that must know that nothing was sent. Raises HttpError."""
+        self._meter.start(timeout_s, timeout_s)
+        with self._closed_on_failure():
+            self._connect()
+
+    def request(
+        self,
+        method: str,
+        target: str,
+        *,
+        limits: Limits,
+        body: bytes | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Response:
+        """Send a request for a path and query, connecting first if necessary. Raises HttpError."""
+        sent = urllib3.HTTPHeaderDict({"User-Agent": USER_AGENT})
+        sent.update(headers or {})
+        if body is not None:
+            sent["Content-Length"] = str(len(body))
+        if self._proxy is not None and self._tls is None:
+            target = self._origin + target
+        self._meter.start(limits.total_s, limits.idle_s)
+        with self._closed_on_failure():
+            connection = self._http
+            if connection is None or (self._used and not connection.is_connected):
+                connection = self._connect()
+            self._used = True
+            connection.timeout = self._meter.timeout_s()
+            chunks = None if body is None else self._chunks(connection, body)
+            connection.request(method, target, chunks, sent, preload_content=False, decode_content=False)
+            with contextlib.closing(connection.getresponse()) as response:
+                self._meter.header_bytes = math.inf
+                content = _read(response, limits.bytes_max + 1)
+            if len(content) > limits.bytes_max:
+                self.close()
+            return _limited(response.status, response.headers, content, limits)
+
+    def detach(self) -> socket.socket:
+        """Hand the socket of `connect` to a caller that streams. The caller closes it."""
+        assert self._http is not None
+        assert self._socket is not None
+        connected, self._http.sock = self._socket, None
+        self.close()
+        return connected
+
+    def abort(self) -> None:
+        """Make a request in progress fail. Unlike the other methods, this may be called from any thread."""
+        if (connected := self._socket) is not None:
+            with contextlib.suppress(OSError):
+                # SSLSocket.shutdown would also drop the TLS state, which the other thread is using.
+                socket.socket.shutdown(connected, socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        """Close the connection. The next request opens a new one."""
+        connection, self._http, self._socket = self._http, None, None
+        if connection is not None:
+            connection.close()
+
+    def _connect(self) -> HTTPConnection:
+        self.close()
+        host, port = (self._host, self._port) if self._proxy is None else self._proxy.address
+        connection = self._http = HTTPConnection(host, port, timeout=self._meter.timeout_s())
+        connection.auto_open = 0  # it would reconnect without TLS
+        connection.default_port = self._default_port  # type: ignore[misc]
+        connection.response_class = self._meter.response  # type: ignore[assignment]
+        if self._proxy is not None and self._tls is not None:
+            connection.set_tunnel(self._host, self._port)
+        connection.connect()
+        if self._tls is not None:  # urllib3's HTTPSConnection would modify the context, which threads share
+            connection.sock.settimeout(self._meter.timeout_s())
+            connection.sock = self._tls.wrap_socket(connection.sock, server_hostname=self._server_name)
+        self._socket, self._used = connection.sock, False
+        return connection
+
+    def _chunks(self, connection: HTTPConnection, body: bytes) -> Iterator[bytes]:
+        """Split a request body, so that the deadline also holds for a server that reads slowly."""
+        for start in range(0, len(body), _CHUNK_BYTES):
+            connection.sock.settimeout(self._meter.timeout_s())
+            yield body[start : start + _CHUNK_BYTES]
+
+    @contextlib.contextmanager
+    def _closed_on_failure(self) -> Iterator[None]:
+        try:
+            with _translated("" if self._proxy is None else ", using outbound_proxy"):
+                yield
+        except BaseException:
+            self.close()
+            raise
+
+
+async def probe(address: str, port: int, host: str, target: str, *, tls: bool, limits: Limits) -> Response:
+    """GET a path from a host that an untrusted client chose, at an IP address that the caller has checked.
+
+    This runs on the event loop, so slow hosts cannot exhaust threads. It uses no proxy and does not verify the host's
+    certificate. It stops reading after `limits.bytes_max`, which includes the headers. Raises HttpError."""
+    context = None
+    if tls:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    name = f"[{host}]" if ":" in host else host
+    lines = (f"GET {target} HTTP/1.0", f"Host: {name}", f"User-Agent: {USER_AGENT}", "Accept: */*", "Connection: close")
+    received = b""
+    with _translated():
+        async with asyncio.timeout(limits.total_s):
+            reader, writer = await asyncio.open_connection(
+                address, port, ssl=context, server_hostname=host if tls else None
+            )
+            with contextlib.closing(writer):
+                writer.write("".join(f"{line}\r\n" for line in (*lines, "")).encode())
+                await writer.drain()
+                while len(received) <= limits.bytes_max and (more := await reader.read(_CHUNK_BYTES)):
+                    received += more
+        response = http.client.HTTPResponse(_Received(received), method="GET")  # type: ignore[arg-type]
+        response.begin()
+        headers = urllib3.HTTPHeaderDict(response.getheaders())
+        return _limited(response.status, headers, response.read(limits.bytes_max + 1), limits)
+
+
+def translate(error: BaseException, suffix: str = "") -> HttpError:
+    """Convert an error of the socket, TLS or HTTP layer to one that is safe to show."""
+    while isinstance(error, urllib3.exceptions.HTTPError) and (cause := error.__cause__ or error.__context__):
+        error = cause
+    if isinstance(error, HttpError):
+        return error
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return UntrustedCertificate(tls_reason(error))
+    if isinstance(error, TimeoutError):
+        return TimedOut(f"timed out{suffix}")
+    if isinstance(error, socket.gaierror):
+        return HttpError(f"the host name cannot be resolved{suffix}")
+    if reason := tls_reason(error):
+        return HttpError(f"TLS: {reason}{suffix}")
+    return HttpError(f"{getattr(error, 'strerror', None) or type(error).__name__}{suffix}")
+
+
+@contextlib.contextmanager
+def _translated(suffix: str = "") -> Iterator[None]:
+    try:
+        yield
+    except _FAILURES as error:
+        raise translate(error, suffix) from None
+
+
+def _read(response: urllib3.HTTPResponse, size: int) -> bytes:
+    """Read up to `size` bytes. Only a read that finds the end of the body detects that the body is incomplete."""
+    content = bytearray()
+    while len(content) < size and (more := response.read(min(size - len(content), 4 * _CHUNK_BYTES))):
+        content += more
+    return bytes(content)
+
+
+def _limited(status: int, headers: Mapping[str, str], body: bytes, limits: Limits) -> Response:
+    if len(body) > limits.bytes_max and not limits.truncate:
+        raise ResponseTooLarge(f"the response is larger than {limits.bytes_max} bytes")
+    return Response(status, headers, body[: limits.bytes_max])
+
+
+class _Meter:
+    """The time and the header bytes that the current request has left.
+
+    A socket timeout alone restarts with every byte received, so a server could prolong a response without limit."""
+
+    def __init__(self) -> None:
+        self.start(0, 0)
+
+    def start(self, total_s: float, idle_s: float) -> None:
+        self._deadline, self._idle_s = time.monotonic() + total_s, idle_s
+        self.header_bytes: float = _HEADER_BYTES_MAX
+
+    def timeout_s(self) -> float:
+        """Return the timeout of the next socket operation. Raises TimeoutError after the deadline."""
+        remaining_s = self._deadline - time.monotonic()
+        if remaining_s <= 0:
+            raise TimeoutError
+        return min(remaining_s, self._idle_s)
+
+    def response(self, sock: socket.socket, *args: Any, **kwargs: Any) -> http.client.HTTPResponse:
+        """Create a response whose reads are metered."""
+        response = http.client.HTTPResponse(sock, *args, **kwargs)
+        response.fp = io.BufferedReader(_MeteredReader(response.fp.detach(), sock, self))
+        return response
+
+
+class _MeteredReader(io.RawIOBase):
+    def __init__(self, raw: Any, sock: socket.socket, meter: _Meter) -> None:
+        self._raw, self._socket, self._meter = raw, sock, meter
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        if self._meter.header_bytes <= 0:
+            raise ResponseTooLarge(f"the response headers are larger than {_HEADER_BYTES_MAX} bytes")
+        self._socket.settimeout(self._meter.timeout_s())
+        count: int = self._raw.readinto(buffer)
+        self._meter.header_bytes -= count
+        return count
+
+    def close(self) -> None:
+        self._raw.close()
+        super().close()
+
+
+class _Received:
+    """Presents received bytes as the socket that http.client parses a response from."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+
+    def makefile(self, _mode: str) -> io.BytesIO:
+        return io.BytesIO(self._data)
