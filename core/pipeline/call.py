@@ -119,9 +119,9 @@ class Call:
     """
 
     __slots__ = (
-        "_memo", "alias", "begun", "committed", "deadline", "found", "guarded", "ignored", "intent", "mount_type",
-        "mounts", "noted", "now", "open", "own_id", "place", "refused", "request", "reservation", "settled",
-        "trail", "unauthenticated",
+        "_memo", "alias", "begun", "caught_up", "committed", "deadline", "found", "guarded", "ignored", "intent",
+        "mount_type", "mounts", "noted", "now", "open", "own_id", "place", "refused", "request", "reservation",
+        "settled", "trail", "unauthenticated", "use_claim",
     )  # fmt: skip
 
     def __init__(self, request: Request, deadline: Deadline, trail: AuditTrail) -> None:
@@ -132,6 +132,10 @@ class Call:
         self.unauthenticated = False
         self.open = False
         self.own_id = False
+        self.caught_up = False
+        """Whether this performance secondary has caught up with its primary since the request arrived."""
+        self.use_claim = b""
+        """The pending use that this call stored in its token; empty if it stored none."""
         self.noted = False
         self.guarded = False
         self.begun: Transaction | None = None

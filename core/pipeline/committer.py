@@ -14,7 +14,15 @@ from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Dupl
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.pipeline.call import Call, Limits
 from holdfast.core.request import Response
-from holdfast.proto.errors import Conflict, HoldfastError, OutcomeUnknown, Unavailable
+from holdfast.proto.errors import (
+    Conflict,
+    HoldfastError,
+    InvalidArgument,
+    NotFound,
+    OutcomeUnknown,
+    Unauthenticated,
+    Unavailable,
+)
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch
 from holdfast.storage.cache import RecordCache
@@ -24,6 +32,10 @@ T = TypeVar("T")
 
 Step = Callable[[Call, Transaction], Awaitable[T]]
 """One step of a request, evaluated in a transaction; it may be evaluated again in another one."""
+
+
+class Reevaluate(Exception):
+    """Raised by a step of `Committer.commit` that has changed the state it depends on: it runs again."""
 
 
 class Committer:
@@ -105,7 +117,10 @@ class Committer:
         for attempt in range(self._limits.attempts_max):
             if attempt:
                 await self.pause(call, attempt)
-            response = await self._attempt(call, evaluate, None if attempt else begun, admit)
+            try:
+                response = await self._attempt(call, evaluate, None if attempt else begun, admit)
+            except Reevaluate:
+                continue
             if response is not None:
                 return response
         raise Conflict("concurrent writes kept winning: try again, or write to this object from fewer places at once")
@@ -122,7 +137,12 @@ class Committer:
                 await self.up_to_date(call, admit)
             call.trail.made = call.intent = None
             return await recorder.open(known)
-        txn, response = await self.evaluate_optimistically(call, evaluate, begun)
+        try:
+            txn, response = await self.evaluate_optimistically(call, evaluate, begun)
+        except (Unauthenticated, InvalidArgument, NotFound):
+            if recorder is not None and await self._consensus.duplicate_of(recorder.key) is not None:
+                return None  # an earlier attempt was applied during the evaluation, and caused the error
+            raise
         self._gate()
         # An answer that waits for something outside is recorded when that is done, and an action is done once.
         later = call.intent is not None or response.granted

@@ -7,14 +7,13 @@ A rejected write still consumes a token use, and a rejected login counts toward 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import timedelta
 
 import msgspec
 import structlog
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core import tokens
 from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
 from holdfast.core.pipeline.admission import Admission
@@ -23,10 +22,10 @@ from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.postprocess import Postprocessor
+from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
 from holdfast.core.pipeline.side_effects import Acting
 from holdfast.core.plugin import LoginRefused
 from holdfast.core.request import Operation, Response
-from holdfast.core.tokens import Known
 from holdfast.proto.errors import (
     Fatal,
     HoldfastError,
@@ -42,6 +41,8 @@ log = structlog.stdlib.get_logger(__name__)
 _DECISION_AGE_MAX = timedelta(seconds=1)
 """A write that waited longer for its lock is authorized again, at the current time."""
 
+
+_NO_TURN = nullcontext()
 
 REFUSED_BY = "refused_by"
 """The error detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
@@ -68,6 +69,7 @@ class Writes:
         self._runtime = runtime
         self._check_room = check_room
         self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
+        self.secondary = SecondaryWrites(admission, committer, runtime=runtime, limits=limits)
         self._failed_logins = FailedLogins()
         self._login_throttle = LoginThrottle()
         self._nameless = LoginThrottle(of_mount_max=NAMELESS_OF_MOUNT_MAX, total_max=NAMELESS_MAX)
@@ -115,9 +117,16 @@ class Writes:
 
     async def _consume_use(self, call: Call) -> None:
         async def take(call: Call, txn: Transaction) -> None:
-            await _use(txn, await self._admission.recognize(call, txn))
+            await count_use(call, txn, await self._admission.recognize(call, txn))
 
-        await self._committer.commit_change(call, take)
+        async with self._token_turn(call):
+            await self._committer.commit_change(call, take)
+
+    def _token_turn(self, call: Call) -> AbstractAsyncContextManager[None]:
+        token = call.trail.token
+        if self.secondary.primary is None or token is None or not token.num_uses:
+            return _NO_TURN
+        return self.secondary.token_turn(call, token.accessor)
 
     async def _authorize_and_commit(self, call: Call) -> Response:
         """Authorize, then evaluate and propose until a proposal does not conflict.
@@ -144,7 +153,8 @@ class Writes:
             await call.trail.decision()  # a device may have been enabled in the meantime
             return response
 
-        async with self._lock_for(call, admitted, lock_key, await self._canonical_alias(begun, admitted)):
+        canonical = await self._canonical_alias(begun, admitted)
+        async with self._token_turn(call), self._lock_for(call, admitted, lock_key, canonical):
             try:
                 recent = self._runtime.now() - admitted.context.now < _DECISION_AGE_MAX
                 return await self._committer.commit(
@@ -210,7 +220,8 @@ class Writes:
         if call.alias is not None:
             view = txn.view(lockout.lockout_prefix(call.place.scope))
             await lockout.check(view, *call.alias, self._runtime.now(), self._failed_logins)
-        call.refused = False
+        call.refused, on_secondary = False, self.secondary.primary is not None
+        check_use_left(call, admitted.known)
         try:
             result, effective = await run(txn, admitted), admitted
             if result.resume is not None:
@@ -225,9 +236,16 @@ class Writes:
             call.refused = True
             error.details[REFUSED_BY] = admitted.route.mount_type
             raise
+        except HoldfastError as error:
+            await self.secondary.confirm_rejection(call, admitted, error)
+            raise
+        if on_secondary:
+            await self.secondary.confirm_result(call, txn, effective, result)
         response = result if result.refusal else await self._postprocessor.finish(txn, call, effective, result)
         if admitted.known.entry.num_uses:
-            await _use(txn, admitted.known)
+            if on_secondary:
+                await self.secondary.claim_use(call, txn, admitted.known)
+            await count_use(call, txn, admitted.known)
         return response
 
 
@@ -240,8 +258,3 @@ def run(txn: Transaction, admitted: Admitted) -> Awaitable[Response]:
         # wrapped one would have every record as a precondition. What authorized the request is still checked.
         return txn.unchecked(response)
     return response
-
-
-async def _use(txn: Transaction, token: Known) -> None:
-    """Consume one use of a token."""
-    await tokens.use(txn.view(tokens.tokens_prefix(token.scope)), token)

@@ -56,6 +56,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     mount: str = ""
     max_ttl_s: int = 0
     format: int = FORMAT
+    pending_use: bytes | msgspec.UnsetType = msgspec.UNSET
+    """Identifies the request that holds one of `num_uses` while the primary cluster commits its write."""
 
     @property
     def expires(self) -> datetime | None:

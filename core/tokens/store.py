@@ -273,7 +273,7 @@ async def use(view: StorageView, known: Known) -> None:
     if entry.num_uses == 1:
         await revoke(view, Known(known.hash, entry))
     else:
-        store(view, known, msgspec.structs.replace(entry, num_uses=entry.num_uses - 1))
+        store(view, known, msgspec.structs.replace(entry, num_uses=entry.num_uses - 1, pending_use=msgspec.UNSET))
 
 
 def store(view: StorageView, known: Known, entry: TokenEntry) -> None:

@@ -1,0 +1,181 @@
+"""Makes a write on a performance secondary mean what it means on the primary.
+
+The primary validates a write that changes shared records. This module covers the rest: a write that changes nothing in
+a stale copy, a rejection that rests on a stale copy, and the use count of a token, which only this cluster stores.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from collections.abc import AsyncIterator
+from typing import Protocol
+
+import msgspec
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.core import tokens
+from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.call import Admitted, Call, Limits
+from holdfast.core.pipeline.committer import Committer, Reevaluate
+from holdfast.core.pipeline.locks import KeyedLocks
+from holdfast.core.request import Operation, Response
+from holdfast.core.tokens import Known, store
+from holdfast.proto.errors import (
+    Fatal,
+    HoldfastError,
+    NotFound,
+    OutcomeUnknown,
+    PermissionDenied,
+    Unauthenticated,
+    Unavailable,
+)
+from holdfast.storage.keys import KeyClass
+from holdfast.storage.transaction import Transaction
+
+_CLAIM_BYTES = 16
+
+
+class Primary(Protocol):
+    """The primary cluster, as the leader of a performance secondary sees it."""
+
+    @property
+    def reachable(self) -> bool:
+        """Whether the feed from the primary works at the moment."""
+        ...
+
+    @property
+    def resumes_writes(self) -> bool:
+        """Whether every node of this cluster completes a half-committed write when it is retried."""
+        ...
+
+    async def catch_up(self, *, timeout_s: float) -> None:
+        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable."""
+        ...
+
+
+class SecondaryWrites:
+    """The steps that the write path adds while `primary` is set. Each may raise Reevaluate."""
+
+    def __init__(self, admission: Admission, committer: Committer, *, runtime: Runtime, limits: Limits) -> None:
+        self._admission = admission
+        self._committer = committer
+        self._runtime = runtime
+        self._token_locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
+        self.primary: Primary | None = None
+        """None unless this cluster is a performance secondary."""
+
+    async def confirm_result(self, call: Call, txn: Transaction, admitted: Admitted, response: Response) -> None:
+        """Catch up with the primary before acknowledging a write that found nothing to change."""
+        if _needs_confirmation(call, admitted) and _acknowledges(admitted, response) and not writes_shared(txn):
+            await self._catch_up(call)
+
+    async def confirm_rejection(self, call: Call, admitted: Admitted, error: HoldfastError) -> None:
+        """Catch up with the primary before rejecting a write. Without the primary the rejection is returned as it is,
+        except for NotFound, which clients take as proof that there is nothing left to delete."""
+        if self.primary is None or call.open or not _needs_confirmation(call, admitted):
+            return
+        if isinstance(error, Unauthenticated | PermissionDenied | Unavailable | OutcomeUnknown | Fatal):
+            return
+        if self.primary.reachable or isinstance(error, NotFound):
+            await self._catch_up(call)
+
+    async def _catch_up(self, call: Call) -> None:
+        if self.primary is not None:
+            await call.trail.decision()
+            await self.primary.catch_up(timeout_s=call.deadline.remaining_s())
+            call.caught_up = True
+            raise Reevaluate
+
+    @contextlib.asynccontextmanager
+    async def token_turn(self, call: Call, accessor: str) -> AsyncIterator[None]:
+        """Run the requests of one limited-use token in turn, so that a pending use of another request is never still
+        in flight. Release this request's pending use if the primary certainly did not commit."""
+        async with self._token_locks.hold(accessor):
+            try:
+                yield
+            except Unavailable:
+                if call.use_claim:
+                    await self._release_use(call)
+                raise
+
+    async def claim_use(self, call: Call, txn: Transaction, known: Known) -> None:
+        """Store a pending use in the token before the primary commits anything for it."""
+        if not writes_shared(txn) or _owns_pending_use(call, known):
+            return
+        await call.trail.decision()  # nothing is proposed before the request is audited
+        call.use_claim = call.use_claim or _claim_of(call) or self._runtime.random_bytes(_CLAIM_BYTES)
+
+        async def claim(call: Call, txn: Transaction) -> None:
+            known = await self._admission.recognize(call, txn)
+            check_use_left(call, known)
+            left = known.entry.num_uses - _has_abandoned_use(call, known)
+            entry = msgspec.structs.replace(known.entry, num_uses=left, pending_use=call.use_claim)
+            store.store(txn.view(tokens.tokens_prefix(known.scope)), known, entry)
+
+        try:
+            await self._committer.commit_change(call, claim)
+        finally:
+            call.committed = False
+        raise Reevaluate
+
+    async def _release_use(self, call: Call) -> None:
+        async def release(call: Call, txn: Transaction) -> None:
+            known = await self._admission.recognize(call, txn)
+            if known.entry.pending_use == call.use_claim:
+                entry = msgspec.structs.replace(known.entry, pending_use=msgspec.UNSET)
+                store.store(txn.view(tokens.tokens_prefix(known.scope)), known, entry)
+
+        with contextlib.suppress(Unauthenticated, Unavailable, OutcomeUnknown):  # the use then counts as spent
+            await self._committer.commit_change(call, release)
+        call.committed = call.deadline.sent = False
+
+
+def check_use_left(call: Call, known: Known) -> None:
+    """Raise Unauthenticated if the token's last use went to a write whose outcome is unknown."""
+    if known.entry.num_uses == 1 and _has_abandoned_use(call, known):
+        raise Unauthenticated(tokens.REFUSED)
+
+
+async def count_use(call: Call, txn: Transaction, known: Known) -> None:
+    """Count this request's use of a token, and the pending use that an earlier request left."""
+    view = txn.view(tokens.tokens_prefix(known.scope))
+    if _has_abandoned_use(call, known):
+        await tokens.use(view, known)
+    await tokens.use(view, known)
+
+
+def writes_shared(txn: Transaction) -> bool:
+    """Return whether a transaction changes records that only the primary can commit."""
+    return any(key.startswith(KeyClass.SHARED.value) for key in txn.savepoint().written)
+
+
+def _claim_of(call: Call) -> bytes:
+    """Return a value that a request shares with its retries and with no other request; empty without a request id."""
+    identity = call.guess()
+    return identity and hashlib.sha256(identity).digest()[:_CLAIM_BYTES]
+
+
+def _owns_pending_use(call: Call, known: Known) -> bool:
+    pending = known.entry.pending_use
+    return bool(pending) and pending == (call.use_claim or _claim_of(call))
+
+
+def _has_abandoned_use(call: Call, known: Known) -> bool:
+    return bool(known.entry.pending_use) and not _owns_pending_use(call, known)
+
+
+def _needs_confirmation(call: Call, admitted: Admitted) -> bool:
+    route = admitted.route
+    writes = admitted.context.operation.writes and not route.spec.reads and route.spec.action is None
+    return writes and not call.caught_up and route.view_prefix.startswith("shared/")
+
+
+def _acknowledges(admitted: Admitted, response: Response) -> bool:
+    """Return whether a response says that shared data is now as requested. A credential, a signature or a lookup does
+    not: it is computed from the copy, like a read."""
+    if response.refusal or response.login or response.auth or response.lease or response.act:
+        return False
+    if admitted.context.operation is not Operation.UPDATE or (response.data is None and response.raw is None):
+        return True
+    return admitted.route.mount is not None and admitted.route.spec.in_turn is True
