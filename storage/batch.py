@@ -8,6 +8,9 @@ from __future__ import annotations
 
 import msgspec
 
+REVISION_BITS = 42
+"""Revisions stay below 2 to this power: that is more than a century at 1,000 log entries per second."""
+
 MAX_BATCH_BYTES = 2 * 1024 * 1024
 """The largest encoded batch, in bytes. A secret is at most 1 MiB."""
 

@@ -1,4 +1,4 @@
-"""What a watch receives. `revision`: the log index up to which it has seen every change, the same on all nodes; for a
+"""What a watch receives. `revision`: the position up to which it has seen every change, the same on all nodes; for a
 change the one before it, since others may have been applied together with it."""
 
 from __future__ import annotations

@@ -27,6 +27,7 @@ from holdfast.core.watch.subject import Access, Subject
 from holdfast.core.watch.watch import Watch
 from holdfast.proto.errors import Conflict, Fatal, HoldfastError, Overloaded, Unavailable
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import REVISION_BITS
 from holdfast.storage.keys import segment_at
 from holdfast.storage.transaction import Transaction
 
@@ -99,6 +100,10 @@ class Watches:
         self._doubted: dict[Watch, None] = {}
         self._to_review = asyncio.Event()
         self._reviewed: Watch | None = None
+        self.position_at: Callable[[int], int] = lambda revision: revision
+        """Returns the position that clients see for the current state, given its revision. Positions whose bits above
+        REVISION_BITS differ belong to different histories."""
+        self._revision = 0
         self._applied_to = 0
         self._known_from: int | None = None
         """Since which revision this node's state has only grown; None until that is looked up."""
@@ -110,7 +115,9 @@ class Watches:
 
     def start(self) -> None:
         """Begin, when consensus runs. Call once."""
-        self._known_from = self._applied_to = self._consensus.status().applied_index
+        status = self._consensus.status()
+        self._revision = max(status.revision, status.applied_index)
+        self._known_from = self._applied_to = self.position_at(self._revision)
         self._unsubscribe = self._consensus.subscribe(self._applied)
         for work, name in ((self._notify, "tell"), (self._review, "review"), (self._pulse, "pulse")):
             self._tasks.append(asyncio.create_task(self._repeat(work), name=f"watches {name}"))
@@ -128,8 +135,10 @@ class Watches:
     def disturbed(self) -> None:
         """The node was sealed, or its whole state replaced: nothing that was reported or decided holds."""
         self._known_from = None
+        if self._tasks:
+            self._applied_to = self.position_at(self._revision)
         for watch in self._watches:
-            watch.put(Resynchronize(0))
+            watch.put(Resynchronize(self._applied_to))
             self._doubt(watch)
 
     @asynccontextmanager
@@ -157,6 +166,8 @@ class Watches:
     async def _begin(self, watch: Watch, since: int) -> None:
         asked_s = self._runtime.monotonic()
         await self._consensus.read_barrier(timeout_s=watch.requests[0].timeout_s)
+        if self._known_from is None:
+            self._known_from = self._applied_to
         await self._admit(watch, since)
         if since:
             await self._notify_missed(watch, since)
@@ -229,7 +240,10 @@ class Watches:
 
     def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
         """Consensus has applied changes. This runs for every one, so it looks for keys and not at watches."""
+        self._revision, revision = revision, self.position_at(revision)
         before, self._applied_to = self._applied_to, revision
+        if before >> REVISION_BITS != revision >> REVISION_BITS:
+            self._known_from = revision
         if not self._watches:
             return
         watched = []
@@ -282,14 +296,13 @@ class Watches:
         """Report what has changed since a revision, as far as records show it; those of a folder that are gone do
         not."""
         revision = self._applied_to
-        if self._known_from is None:
-            self._known_from = revision
-        if not self._known_from <= since <= revision or any(access.folder for access in watch.accesses):
+        known = self._known_from is not None and self._known_from <= since <= revision
+        if not known or any(access.folder for access in watch.accesses):
             watch.put(Resynchronize(revision))
             return
         for access in watch.accesses:
             record = await self._consensus.get(self._key(self._barrier(), access))
-            if record is None or record.revision > since:
+            if record is None or record.revision > since % 2**REVISION_BITS:
                 watch.put(Changed(since, await self._described(access.view_prefix, access.path, None)))
 
     def _key(self, barrier: Barrier, access: Access) -> bytes:
@@ -338,7 +351,7 @@ class Watches:
             raise
         except HoldfastError:
             return  # it cannot be said that this node is current, so nobody is notified that it is
-        self._pending.append(_Current(revision, asked_s))
+        self._pending.append(_Current(self.position_at(revision), asked_s))
         self._to_tell.set()
 
     # --- the tasks
