@@ -206,6 +206,6 @@ class RetrySession:
             return error
         return errors.OutcomeUnknown(
             "the request was sent and its outcome is not known: it may or may not have taken effect. "
-            f"Look at the current state before repeating it. (Last problem: {error.message.rstrip('.')}.)",
+            f"Check the current state before retrying. (Last problem: {error.message.rstrip('.')}.)",
             details=error.details,
         )

@@ -1,33 +1,33 @@
-"""The one error tree of Holdfast, and the one table from errors to wire codes.
+"""Holdfast's error hierarchy, and the mapping from errors to gRPC and HTTP status codes.
 
     HoldfastError
-    ├── InvalidArgument        the request is wrong; nothing changed        INVALID_ARGUMENT     400
-    ├── Unauthenticated        no token, or one that is not valid           UNAUTHENTICATED      401
-    ├── PermissionDenied       the token may not do this                    PERMISSION_DENIED    403
-    ├── NotFound               nothing is stored there                      NOT_FOUND            404
-    ├── AlreadyExists          made before; change it instead               ALREADY_EXISTS       409
+    ├── InvalidArgument        invalid request; nothing changed             INVALID_ARGUMENT     400
+    ├── Unauthenticated        missing or invalid token                     UNAUTHENTICATED      401
+    ├── PermissionDenied       the token's policies deny the request        PERMISSION_DENIED    403
+    ├── NotFound               nothing exists at the path                   NOT_FOUND            404
+    ├── AlreadyExists          the name is already in use                   ALREADY_EXISTS       409
     ├── Conflict               a check-and-set did not match                ABORTED              409
     ├── FailedPrecondition     the node or object is in the wrong state     FAILED_PRECONDITION  412
-    │   ├── AlreadyInitialized the cluster has its keys already
-    │   ├── ShareRejected      a share is mistyped, foreign or repeated
+    │   ├── AlreadyInitialized the cluster is already initialized
+    │   ├── ShareRejected      a key share is invalid or a duplicate
     │   └── NamespaceLocked    the namespace is locked                                           503
-    ├── Unimplemented          this build has no such operation             UNIMPLEMENTED        501
-    ├── Unavailable            ask again, here or at another node           UNAVAILABLE          503
-    │   ├── Uninitialized      the cluster has no keys yet
-    │   ├── Sealed             this node holds no keys
-    │   ├── NoLeader           no leader is known at the moment
-    │   ├── NotLeader          another node leads (between nodes only)
-    │   └── AuditFailed        no audit device took the entry
-    ├── Overloaded             a queue or limit is full                     RESOURCE_EXHAUSTED   429
-    │   └── NoSpace            the disks are too full to store more                              507
-    ├── OutcomeUnknown         a write may or may not have happened         DEADLINE_EXCEEDED    504
-    └── Fatal                  doubtful state: the process must stop        INTERNAL             500
-        ├── Corruption         stored bytes are not what was written
+    ├── Unimplemented          this build does not support the operation    UNIMPLEMENTED        501
+    ├── Unavailable            retry, on this node or another               UNAVAILABLE          503
+    │   ├── Uninitialized      the cluster is not initialized
+    │   ├── Sealed             this node is sealed
+    │   ├── NoLeader           no leader is currently known
+    │   ├── NotLeader          another node is the leader (internal)
+    │   └── AuditFailed        no audit device recorded the entry
+    ├── Overloaded             a queue is full or a limit is reached        RESOURCE_EXHAUSTED   429
+    │   └── NoSpace            not enough disk space                                             507
+    ├── OutcomeUnknown         a write may or may not have been applied     DEADLINE_EXCEEDED    504
+    └── Fatal                  untrustworthy state: the process must exit   INTERNAL             500
+        ├── Corruption         stored data is corrupt
         ├── Diverged           a replica's history differs from the leader's
-        └── StorageFailed      the disk refused a write or a sync
+        └── StorageFailed      a disk write or sync failed
 
-Messages say what happened, why, and what to do next, and never contain a secret, a name of a secret, a token, a share
-or a key. Nothing inspects message text: code that reacts to an error reacts to its class.
+A message says what happened, why, and what to do next. It never contains a secret, a secret's name, a token, a key
+share or a key. Handle errors by class, not by message text.
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ DOMAIN = "holdfast"
 
 
 class HoldfastError(Exception):
-    """Base of every error that reaches a caller.
+    """The base class of every error that reaches a caller.
 
-    reason: the stable, upper-case name on the wire (ErrorInfo.reason).
+    reason: the stable upper-case error name on the wire (ErrorInfo.reason).
     grpc_code: the name of the gRPC status code.
-    http_status: the status of the HTTP gateway.
-    retryable: whether the same request may succeed later without being changed.
-    retry_after_ms: when to try again, where it is known; None otherwise.
-    field: the request field at fault, for InvalidArgument.
-    details: short machine-readable facts (ErrorInfo.metadata); never a secret.
+    http_status: the HTTP status code.
+    retryable: whether the same request may succeed later.
+    retry_after_ms: the suggested retry delay, or None if unknown.
+    field: the invalid request field, for InvalidArgument.
+    details: short machine-readable values (ErrorInfo.metadata); never a secret.
     """
 
     reason: ClassVar[str] = "INTERNAL"
@@ -73,7 +73,7 @@ class HoldfastError(Exception):
 
 
 class InvalidArgument(HoldfastError):
-    """The request is malformed or out of limits. Nothing was changed; correct `field` and send again."""
+    """The request is malformed or exceeds a limit. Nothing was changed; correct `field` and retry."""
 
     reason = "INVALID_ARGUMENT"
     grpc_code = "INVALID_ARGUMENT"
@@ -81,7 +81,7 @@ class InvalidArgument(HoldfastError):
 
 
 class Unauthenticated(HoldfastError):
-    """No token came with the request, or the token is unknown, expired or revoked. Log in again."""
+    """The token is missing, unknown, expired or revoked. Log in again."""
 
     reason = "UNAUTHENTICATED"
     grpc_code = "UNAUTHENTICATED"
@@ -89,7 +89,7 @@ class Unauthenticated(HoldfastError):
 
 
 class PermissionDenied(HoldfastError):
-    """The token is valid and its policies do not allow this. Ask for a policy that does."""
+    """The token is valid, but its policies do not allow the request."""
 
     reason = "PERMISSION_DENIED"
     grpc_code = "PERMISSION_DENIED"
@@ -97,7 +97,7 @@ class PermissionDenied(HoldfastError):
 
 
 class NotFound(HoldfastError):
-    """Nothing is stored at this path, or no mount serves it."""
+    """Nothing exists at this path, or no mount serves it."""
 
     reason = "NOT_FOUND"
     grpc_code = "NOT_FOUND"
@@ -105,7 +105,7 @@ class NotFound(HoldfastError):
 
 
 class AlreadyExists(HoldfastError):
-    """Something of this name exists. Choose another name or change the existing one."""
+    """The name is already in use. Choose another name, or update the existing object."""
 
     reason = "ALREADY_EXISTS"
     grpc_code = "ALREADY_EXISTS"
@@ -113,7 +113,7 @@ class AlreadyExists(HoldfastError):
 
 
 class Conflict(HoldfastError):
-    """A check-and-set did not match, or concurrent writes kept winning. Read again and decide anew."""
+    """A check-and-set did not match, or concurrent writes kept conflicting. Read the current value and retry."""
 
     reason = "CONFLICT"
     grpc_code = "ABORTED"
@@ -121,7 +121,7 @@ class Conflict(HoldfastError):
 
 
 class FailedPrecondition(HoldfastError):
-    """The node or the object is not in a state that allows this. The message says which state is needed."""
+    """The node or object is in the wrong state for this request. The message says which state is required."""
 
     reason = "FAILED_PRECONDITION"
     grpc_code = "FAILED_PRECONDITION"
@@ -129,26 +129,26 @@ class FailedPrecondition(HoldfastError):
 
 
 class AlreadyInitialized(FailedPrecondition):
-    """The cluster has its keys. Unseal it with the shares that were made then."""
+    """The cluster is already initialized. Unseal it with the key shares from its initialization."""
 
     reason = "ALREADY_INITIALIZED"
 
 
 class ShareRejected(FailedPrecondition):
-    """A share is mistyped, from another set, repeated, or the set does not open the root key."""
+    """A key share is mistyped, from another set or a duplicate, or the shares do not decrypt the root key."""
 
     reason = "SHARE_REJECTED"
 
 
 class NamespaceLocked(FailedPrecondition):
-    """The namespace, or one that it is in, was locked. Nothing of it is served until somebody unlocks it."""
+    """The namespace or one of its ancestors is locked. It serves no requests until it is unlocked."""
 
     reason = "NAMESPACE_LOCKED"
     http_status = 503
 
 
 class Unimplemented(HoldfastError):
-    """This build does not have the operation."""
+    """This build does not support the operation."""
 
     reason = "UNIMPLEMENTED"
     grpc_code = "UNIMPLEMENTED"
@@ -156,7 +156,7 @@ class Unimplemented(HoldfastError):
 
 
 class Unavailable(HoldfastError):
-    """The node cannot serve this now. Try again, or at another node."""
+    """The node cannot serve the request now. Retry, on this node or another."""
 
     reason = "UNAVAILABLE"
     grpc_code = "UNAVAILABLE"
@@ -166,7 +166,7 @@ class Unavailable(HoldfastError):
 
 
 class Uninitialized(Unavailable):
-    """The cluster has no keys yet. Run `holdfast operator init`."""
+    """The cluster is not initialized. Run `holdfast operator init`."""
 
     reason = "UNINITIALIZED"
     retryable = False
@@ -174,33 +174,33 @@ class Uninitialized(Unavailable):
 
 
 class Sealed(Unavailable):
-    """This node holds no keys. Use another node, or unseal this one with `holdfast operator unseal`."""
+    """This node is sealed. Use another node, or unseal this one with `holdfast operator unseal`."""
 
     reason = "SEALED"
     default_retry_after_ms = 1000
 
 
 class NoLeader(Unavailable):
-    """No leader is known: an election is under way or quorum is lost. Try again after `retry_after_ms`."""
+    """No leader is known, because of an election or quorum loss. Retry after `retry_after_ms`."""
 
     reason = "NO_LEADER"
 
 
 class NotLeader(Unavailable):
-    """The node asked is not the leader (any more). Between nodes only; `details["leader_id"]` names it if known."""
+    """The node is not the leader. Used only between nodes; `details["leader_id"]` names the leader if known."""
 
     reason = "NOT_LEADER"
 
 
 class AuditFailed(Unavailable):
-    """No audit device recorded the request in time, so nothing was done or answered. See to the audit devices."""
+    """No audit device recorded the request in time, so it was not served. Check the audit devices."""
 
     reason = "AUDIT_FAILED"
     default_retry_after_ms = 1000
 
 
 class Overloaded(HoldfastError):
-    """A queue or a limit is full; nothing was changed. Back off at least `retry_after_ms`."""
+    """A queue is full or a limit is reached; nothing was changed. Back off for at least `retry_after_ms`."""
 
     reason = "RESOURCE_EXHAUSTED"
     grpc_code = "RESOURCE_EXHAUSTED"
@@ -210,7 +210,7 @@ class Overloaded(HoldfastError):
 
 
 class NoSpace(Overloaded):
-    """The disks of too many nodes are below their reserve: nothing more is stored until there is room."""
+    """Too many nodes are below their disk space reserve. No more data is stored until space is freed."""
 
     reason = "NO_SPACE"
     http_status = 507
@@ -219,7 +219,7 @@ class NoSpace(Overloaded):
 
 
 class OutcomeUnknown(HoldfastError):
-    """The write was sent and its outcome is not known. Retry with the same request id: it takes effect once."""
+    """The write was sent, but its outcome is unknown. Retrying with the same request ID is idempotent."""
 
     reason = "OUTCOME_UNKNOWN"
     grpc_code = "DEADLINE_EXCEEDED"
@@ -229,13 +229,13 @@ class OutcomeUnknown(HoldfastError):
 
 
 class Fatal(HoldfastError):
-    """The node's state is doubtful. No code path carries on: the process ends with this message (law 7)."""
+    """The node's state cannot be trusted, so the process exits with this message (fail-stop)."""
 
     reason = "FATAL"
 
 
 class Corruption(Fatal):
-    """Stored bytes are not what was written: a failed checksum, a hole, a record that does not decrypt."""
+    """Stored data is corrupt: a checksum failed, the log has a gap, or a record does not decrypt."""
 
     reason = "CORRUPTION"
 
@@ -247,15 +247,17 @@ class Diverged(Fatal):
 
 
 class StorageFailed(Fatal):
-    """The disk refused a write or a sync. What is on it is unknown until the node starts again and reads it."""
+    """A disk write or sync failed. The on-disk state is unknown until the node restarts and reads it."""
 
     reason = "STORAGE_FAILED"
 
 
 SETTLING = InvalidArgument, NotFound, AlreadyExists, Conflict, FailedPrecondition
-"""Answers to a write that was sent again under its request id which hold for the attempts before it as well: the
-cluster looked for their effect before it evaluated the request anew. A refused token, a node without keys or an
-internal error is said before anybody looks."""
+"""Errors of a retried write that also prove that its earlier attempts had no effect.
+
+The cluster looks up the request ID before it raises one of these. Authentication, seal and internal errors are raised
+before that lookup.
+"""
 
 
 def _tree(root: type[HoldfastError]) -> dict[str, type[HoldfastError]]:
@@ -277,7 +279,9 @@ def from_wire(
     retry_after_ms: int | None = None,
     details: Mapping[str, str] | None = None,
 ) -> HoldfastError:
-    """The error that another process sent. An unknown reason gives a plain HoldfastError, so that a newer node's
-    errors still reach an older client with their text."""
+    """Reconstruct an error that another process sent.
+
+    An unknown reason yields a plain HoldfastError, so that an older client still shows a newer node's message.
+    """
     cls = BY_REASON.get(reason, HoldfastError)
     return cls(message, field=field, retry_after_ms=retry_after_ms, details=details)

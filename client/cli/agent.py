@@ -17,14 +17,16 @@ _LEVELS = {"trace": "DEBUG", "debug": "DEBUG", "info": "INFO", "notice": "INFO",
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
-@click.option("--config", required=True, type=click.Path(), metavar="FILE", help="What to do; Vault's agent has such.")
-@click.option("--exit-after-auth", is_flag=True, help="Log in, write all files once, and end.")
-@click.option("--check", is_flag=True, help="Say whether the configuration can be used, and end.")
+@click.option(
+    "--config", required=True, type=click.Path(), metavar="FILE", help="Configuration file, in Vault Agent's format."
+)
+@click.option("--exit-after-auth", is_flag=True, help="Log in, render all files once, and exit.")
+@click.option("--check", is_flag=True, help="Validate the configuration and exit.")
 @pass_app
 def agent(app: App, config: str, exit_after_auth: bool, check: bool) -> int:  # noqa: FBT001
-    """Log in, write secrets into files, and run a program with them, for as long as it runs.
+    """Log in, render secrets to files, and run a program.
 
-    The configuration is that of Vault's agent, in HCL or JSON. What is not supported is refused by its name.
+    The configuration has Vault Agent's format, in HCL or JSON. Unsupported settings are rejected by name.
 
     \b
     Examples:
@@ -39,21 +41,21 @@ def agent(app: App, config: str, exit_after_auth: bool, check: bool) -> int:  # 
     try:
         text = text_of(Path(config).read_bytes())
     except OSError as error:
-        raise LocalError(f"{config} cannot be read: {error.strerror}.", field="config") from None
+        raise LocalError(f"cannot read {config}: {error.strerror}.", field="config") from None
     if text is None:
-        raise LocalError(f"{config} is no text.", field="config")
+        raise LocalError(f"{config} is not a text file.", field="config")
     settings = read(text)
-    given: dict[str, Any] = {
+    configured: dict[str, Any] = {
         name: Path(value) if name.endswith("_file") else value for name, value in settings.client.items()
     }
     flags = {name: value for name, value in app.settings.items() if value is not None}
-    client = app.config(**{name: value for name, value in given.items() if name not in flags})
+    client = app.config(**{name: value for name, value in configured.items() if name not in flags})
     level = settings.log_level.lower().removesuffix("or").removesuffix("ing")
     logging.basicConfig(
         stream=sys.stderr, level=_LEVELS.get(level, "INFO"), format="%(asctime)s %(levelname)s %(message)s"
     )
-    made = Agent(replace(settings, once=settings.once or exit_after_auth), client, app.environment)
+    instance = Agent(replace(settings, once=settings.once or exit_after_auth), client, app.environment)
     if check:
-        app.say("The configuration can be used.")
+        app.say("The configuration is valid.")
         return 0
-    return made.run()
+    return instance.run()

@@ -1,5 +1,6 @@
-"""What a call of the client is in Vault's HTTP API: for showing it instead of sending it, and for having any secret
-wrapped, which is done by path. Pure."""
+"""Translates client calls into Vault HTTP API requests, for `-output-curl-string`, `-output-policy` and response
+wrapping. Does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -32,14 +33,18 @@ _OPERATIONS = {
 
 @dataclass(frozen=True)
 class ApiRequest:
-    """operation: read, list, write, patch or delete. data: the body, or the parameters of a read."""
+    """A Vault HTTP API request.
+
+    operation: read, list, write, patch or delete.
+    data: the body, or the query parameters of a read.
+    """
 
     operation: str
     path: str
     data: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     def as_call(self) -> Call[LogicalResponse]:
-        """The same by path, as engines answer it."""
+        """Return the equivalent LogicalService call."""
         match self.operation:
             case "read":
                 return logical.read(self.path, self.data, stale=False)
@@ -52,7 +57,7 @@ class ApiRequest:
         return logical.write(self.path, self.data)
 
     def as_curl(self, config: ClientConfig) -> str:
-        """The curl command that sends it. The token is not in it: the shell asks for it when the command is run."""
+        """Return the equivalent curl command. The token is not included: the shell substitutes it at run time."""
         words = ["curl"]
         if self.operation != "read":
             words += ["-X", _VERBS[self.operation]]
@@ -77,20 +82,20 @@ class ApiRequest:
         elif self.data:
             kind = "application/merge-patch+json" if self.operation == "patch" else "application/json"
             body = shlex.quote(json_codec.dumps(self.data))
-            if config.token:  # a command may be about the token in use
+            if config.token:  # the body may contain the caller's own token
                 body = body.replace(config.token, f"'\"{_TOKEN}\"'")
             words += ["-H", f'"Content-Type: {kind}"', "-d", body]
         return " ".join([*words, shlex.quote(url)])
 
     def as_policy(self, *, sudo: bool) -> str:
-        """The rule that allows it, and no more."""
+        """Return the minimal policy rule that allows this request."""
         path = f"{self.path.strip('/')}/" if self.operation == "list" else self.path.strip("/")
         capabilities = [*_CAPABILITIES.get(self.operation, (self.operation,)), *(["sudo"] if sudo else [])]
         return f"path {json.dumps(path, ensure_ascii=False)} {{\n  capabilities = {json.dumps(capabilities)}\n}}"
 
 
 def request_of(call: Call[Any]) -> ApiRequest:
-    """What `call` is by path. Raises LocalError for what Vault's API has no request for."""
+    """Return the HTTP API request for `call`. Raises LocalError if Vault's API has no equivalent."""
     service, _, method = call.method.rpartition("/")
     kind = service.rpartition(".")[2]
     sent: Any = call.request
@@ -98,14 +103,12 @@ def request_of(call: Call[Any]) -> ApiRequest:
         return ApiRequest(_OPERATIONS[sent.operation], sent.path, json_codec.loads(sent.data) if sent.data else {})
     if kind == "KvService" and method in _KV:
         return _KV[method](sent)
-    if (found := _OPERATING.get(f"{kind}/{method}")) is not None:
-        operation, path, members = found
+    if (route := _OPERATOR_ROUTES.get(f"{kind}/{method}")) is not None:
+        operation, path, parameters = route
         return ApiRequest(
-            operation, path, {n: getattr(sent, source) if source else "KEY" for n, source in members.items()}
+            operation, path, {n: getattr(sent, source) if source else "KEY" for n, source in parameters.items()}
         )
-    raise LocalError(
-        "this command has no request of Vault's HTTP API that could be shown.", field="-output-curl-string"
-    )
+    raise LocalError("this command has no equivalent request in Vault's HTTP API.", field="-output-curl-string")
 
 
 def _put(sent: Any, operation: str) -> ApiRequest:
@@ -118,8 +121,8 @@ def _get(sent: Any) -> ApiRequest:
 
 
 def _list(sent: Any) -> ApiRequest:
-    asked = {name: True for name in ("recursive", "filtered") if getattr(sent, name)}
-    return ApiRequest("list", f"{sent.mount}/metadata/{sent.path}".rstrip("/"), asked)
+    parameters = {name: True for name in ("recursive", "filtered") if getattr(sent, name)}
+    return ApiRequest("list", f"{sent.mount}/metadata/{sent.path}".rstrip("/"), parameters)
 
 
 def _delete(sent: Any) -> ApiRequest:
@@ -131,14 +134,14 @@ def _versions(sent: Any, verb: str) -> ApiRequest:
 
 
 def _write_metadata(sent: Any) -> ApiRequest:
-    given: dict[str, Any] = {
+    parameters: dict[str, Any] = {
         name: getattr(sent, name) for name in ("max_versions", "cas_required") if sent.HasField(name)
     }
     if sent.HasField("delete_version_after"):
-        given["delete_version_after"] = f"{sent.delete_version_after.ToSeconds()}s"
+        parameters["delete_version_after"] = f"{sent.delete_version_after.ToSeconds()}s"
     if sent.set_custom_metadata:
-        given["custom_metadata"] = dict(sent.custom_metadata)
-    return ApiRequest("write", f"{sent.mount}/metadata/{sent.path}", given)
+        parameters["custom_metadata"] = dict(sent.custom_metadata)
+    return ApiRequest("write", f"{sent.mount}/metadata/{sent.path}", parameters)
 
 
 _KV: dict[str, Callable[[Any], ApiRequest]] = {
@@ -156,7 +159,7 @@ _KV: dict[str, Callable[[Any], ApiRequest]] = {
 
 _SHARE = {"key": "", "nonce": "nonce"}
 
-_OPERATING: dict[str, tuple[str, str, dict[str, str]]] = {
+_OPERATOR_ROUTES: dict[str, tuple[str, str, dict[str, str]]] = {
     "AutopilotService/GetAutopilotConfiguration": ("read", "sys/storage/raft/autopilot/configuration", {}),
     "AutopilotService/GetAutopilotState": ("read", "sys/storage/raft/autopilot/state", {}),
     "KeysService/GenerateRootCancel": ("delete", "sys/generate-root/attempt", {}),
@@ -180,8 +183,9 @@ _OPERATING: dict[str, tuple[str, str, dict[str, str]]] = {
     "SysService/StepDown": ("write", "sys/step-down", {}),
     "SysService/Unseal": ("write", "sys/unseal", {"key": "", "reset": "reset"}),
 }
-"""Methods with their path in Vault's API, and the members of the body by the fields that they come from. An unseal key
-comes from none: it was typed unseen, and KEY stands in its place."""
+"""Maps each gRPC method to its operation, its path in Vault's API, and the source field of each body parameter. An
+unseal key has no source field: it is secret, so the placeholder KEY is printed instead.
+"""
 
 
 def _parameter(value: object) -> str:

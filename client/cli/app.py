@@ -1,6 +1,6 @@
-"""What every command has: the flags accepted anywhere, the client they describe, the terminal, and ways to answer.
+"""What all commands share: the global flags, the client, prompts and output.
 
-Commands get an `App` and use nothing else of the outside world, so that tests can give them another one.
+Commands reach the outside world only through an `App`, so that tests can substitute their own.
 """
 
 from __future__ import annotations
@@ -34,16 +34,16 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 CLI_RETRIES = 4
-"""How often a command is repeated after a wait, where nothing else is said: a person waits at the other end."""
+"""The default number of retries. It is low because a user is waiting."""
 
 
-_OF_THE_COMMAND = frozenset({"format", "non_interactive", "output_curl", "output_policy", "tls_skip_verify"})
-"""Settings that say nothing about the client."""
+_CLI_ONLY_SETTINGS = frozenset({"format", "non_interactive", "output_curl", "output_policy", "tls_skip_verify"})
+"""Global flags that are not part of the client configuration."""
 
 
 @dataclass
 class App:
-    """One run of the command. settings: what the flags said."""
+    """The state of one CLI invocation. `settings` holds the values of the global flags."""
 
     environment: Mapping[str, str] = field(default_factory=lambda: os.environ, repr=False)
     home: Path = field(default_factory=Path.home)
@@ -51,7 +51,7 @@ class App:
 
     @property
     def format(self) -> Format:
-        """How to answer: `-format`, else HOLDFAST_FORMAT, else a table."""
+        """The output format: `-format`, else HOLDFAST_FORMAT, else table."""
         chosen = self.settings.get("format") or lookup(self.environment, "FORMAT").lower() or "table"
         if chosen not in set(Format):
             raise LocalError(f"HOLDFAST_FORMAT must be table, json or yaml, not {chosen!r}.", field="format")
@@ -62,22 +62,24 @@ class App:
         return self.home / TOKEN_FILE_NAME
 
     def client(self, **overrides: Any) -> Client:
-        """A client as the flags and the environment describe it. Close it, or use it in a `with` block.
+        """Return a client configured from the flags and the environment. The caller must close it.
 
-        With -output-curl-string and -output-policy it shows the first request and sends none.
+        With -output-curl-string or -output-policy, the client prints the first request instead of sending it.
         """
         from holdfast.client.cli.command_client import CommandClient, Output
 
-        shown = [output for output in Output if self.settings.get(f"output_{output.value}")]
-        return self._connected(lambda config: CommandClient(config, shown[0] if shown else None, self._told), overrides)
+        outputs = [output for output in Output if self.settings.get(f"output_{output.value}")]
+        return self._create_client(
+            lambda config: CommandClient(config, outputs[0] if outputs else None, self._print_warning), overrides
+        )
 
     def read(self, path: str) -> dict[str, Any]:
-        """The data at a path; see `client.logical`."""
+        """Read a path and return the response data."""
         with self.client() as client:
             return client.logical.read(path).data or {}
 
     def write(self, path: str, data: Mapping[str, Any] | None = None) -> dict[str, Any]:
-        """Write to a path; returns the answer's data."""
+        """Write to a path and return the response data."""
         with self.client() as client:
             return client.logical.write(path, data).data or {}
 
@@ -87,30 +89,33 @@ class App:
             client.logical.delete(path, data)
 
     def quiet_client(self, **overrides: Any) -> Client:
-        """As `client`, for a command that shows itself what the cluster warns of, and makes many requests."""
+        """Return a client that does not print warnings, for commands that send many requests."""
         from holdfast.client.sync import Client
 
         if self.shows_requests or self.config().wrap_ttl_s:
-            raise LocalError("this command makes many requests: it takes neither -output-... nor -wrap-ttl.")
-        return self._connected(Client, overrides)
+            raise LocalError(
+                "this command sends many requests, so it does not support -output-curl-string, -output-policy or"
+                " -wrap-ttl."
+            )
+        return self._create_client(Client, overrides)
 
     @contextmanager
     def preparing(self, client: Client) -> Iterator[Client]:
-        """For what a command has to read before its own request, which alone is shown or wrapped."""
+        """Yield a client for preliminary reads, which are always sent and never wrapped."""
         if not (self.shows_requests or self.config().wrap_ttl_s):
             yield client
             return
         from holdfast.client.sync import Client
 
-        with self._connected(Client, {"wrap_ttl_s": 0}) as other:
+        with self._create_client(Client, {"wrap_ttl_s": 0}) as other:
             yield other
 
     @property
     def shows_requests(self) -> bool:
-        """Whether the command's request is shown and not sent."""
+        """Whether the request is printed instead of sent."""
         return bool(self.settings.get("output_curl") or self.settings.get("output_policy"))
 
-    def _connected(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
+    def _create_client(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
         config = self.config(**overrides)
         skip = self.settings.get("tls_skip_verify")
         if skip is None:
@@ -119,13 +124,13 @@ class App:
             return make(config)
         from holdfast.client.cli.tls_skip_verify import unverified
 
-        self.warn("the node's certificate is not verified: whoever is in between can read the token.")
+        self.warn("TLS certificate verification is disabled: a man-in-the-middle can read the token.")
         with unverified(config) as trusting:
             return make(trusting)
 
     def config(self, **overrides: Any) -> ClientConfig:
-        """The client's settings. The address flags win over the environment; `overrides` win over both."""
-        flags = {key: value for key, value in self.settings.items() if key not in _OF_THE_COMMAND}
+        """Return the client configuration. Flags override the environment, and `overrides` override both."""
+        flags = {key: value for key, value in self.settings.items() if key not in _CLI_ONLY_SETTINGS}
         for name in ("ca_file", "client_cert_file", "client_key_file"):
             if flags.get(name):
                 flags[name] = Path(flags[name])
@@ -138,7 +143,7 @@ class App:
         return ClientConfig.from_environment(self.environment, home=self.home, **(flags | overrides))
 
     def show(self, value: object, text: Callable[[], str]) -> None:
-        """Answer with `value` in the chosen format; `text` makes the table."""
+        """Print `value` in the selected format. `text` renders the table format."""
         match self.format:
             case Format.JSON:
                 click.echo(to_json(value))
@@ -148,104 +153,105 @@ class App:
                 click.echo(text())
 
     def show_field(self, members: Mapping[str, object], name: str) -> None:
-        """Answer with one member's bare value; with a newline after it only on a terminal."""
+        """Print the raw value of one field. A newline follows only on a terminal."""
         if name not in members:
-            raise NotFound(f"the answer has no field {name!r}.")
+            raise NotFound(f"the response has no field {name!r}.")
         if self.format is Format.TABLE:
             click.echo(raw(members[name]), nl=sys.stdout.isatty())
         else:
             self.show(members[name], str)
 
     def say(self, text: str) -> None:
-        """Print something for people on success, unless JSON or YAML was asked for."""
+        """Print a success message, unless the format is JSON or YAML."""
         if self.format is Format.TABLE:
             click.echo(text)
 
     def key_share(self, given: str | None, nonce: str = "") -> str:
-        """The share that is given, on standard input for "-", or typed unseen. nonce: of the operation it is for."""
+        """Return a key share: `given`, standard input for "-", or else hidden input. The prompt shows `nonce`."""
         if given is None:
             return hidden((f"Operation nonce: {nonce}\n" if nonce else "") + "Unseal Key (will be hidden): ")
         if given == "-":
             return input_line()
-        self.warn("an unseal key is on the command line, where others can see it. Leave it out to be asked for it.")
+        self.warn("an unseal key is on the command line, where other users can see it. Omit it to be prompted.")
         return given
 
     def warn(self, text: str) -> None:
-        """A line on standard error, when a person is there to read it."""
+        """Print a warning to standard error if that is a terminal."""
         if sys.stderr.isatty():
             click.echo(f"Warning: {text}", err=True)
 
     def caution(self, text: str) -> None:
-        """A line on standard error, for whoever reads it: of what would otherwise go wrong unseen."""
+        """Print a warning to standard error, even if that is not a terminal."""
         click.echo(f"Warning: {text}", err=True)
 
-    def _told(self, warning: str) -> None:
-        """A warning of the cluster. Programs find it in the answer."""
+    def _print_warning(self, warning: str) -> None:
+        """Print a warning from the cluster. In JSON and YAML it is part of the response instead."""
         if self.format is Format.TABLE:
             self.caution(warning)
 
     @property
     def interactive(self) -> bool:
-        """Whether there is a person to ask."""
-        return _person_there()
+        """Whether the user can be prompted."""
+        return _can_prompt()
 
     def data(self, arguments: tuple[str, ...]) -> GivenData:
-        """The data that arguments describe; warns when it holds a secret that others on this machine could see."""
+        """Parse data arguments, and warn about secrets that are visible on the command line."""
         given = parse_data(arguments, read_input=InputReader().read)
         if given.marked:
             self.caution(
-                f"the value of {', '.join(given.marked)} begins with a byte-order mark, as Notepad and PowerShell write"
-                " it. It is kept: save the file as UTF-8 without one if it is not meant."
+                f"the value of {', '.join(given.marked)} begins with a byte-order mark, which Notepad and"
+                " PowerShell add. The mark is stored with the value. To avoid that, save the file as UTF-8"
+                " without a BOM."
             )
         if given.exposed:
             keys = ", ".join(given.exposed)
             self.warn(
-                f"the value of {keys} is on the command line, where the shell's history and other users can see it. "
-                f"Write {given.exposed[0]}=- to be asked for it, or {given.exposed[0]}=@file."
+                f"the value of {keys} is on the command line, where the shell history and other users can see"
+                f" it. Use {given.exposed[0]}=- to be prompted, or {given.exposed[0]}=@file."
             )
         return given
 
     def confirm(self, question: str, *, yes: bool) -> None:
-        """Ask whether to destroy what cannot be had again: on a terminal, unless `-yes` was given. Raises Declined.
+        """Ask the user to confirm an irreversible action, unless `-yes` was given. Raises Declined.
 
-        A script is not asked: it says what it means, as Vault's users write theirs.
+        There is no prompt without a terminal, so that scripts written for Vault run unchanged.
         """
         if yes or not self.interactive:
             return
-        click.echo(f"{question} Type yes to go ahead: ", nl=False, err=True)
+        click.echo(f"{question} Type yes to continue: ", nl=False, err=True)
         if sys.stdin.readline().strip().lower() != "yes":
             raise Declined("Nothing was done.")
 
 
 class InputReader:
-    """Values from the person (hidden) or, when standard input is a pipe, from the pipe, which can be read once."""
+    """Reads values from a hidden prompt or, if standard input is a pipe, once from the pipe."""
 
     def __init__(self) -> None:
         self._used = False
 
     def read(self, key: str) -> str:
-        """The value of `key`; an empty key asks for the whole data."""
-        if key and _person_there():
-            if value := hidden(f"Value of {key} (not shown): "):
+        """Return the value for `key`. An empty key reads the whole data object."""
+        if key and _can_prompt():
+            if value := hidden(f"Value of {key} (will be hidden): "):
                 return value
-            raise LocalError(f"nothing was entered. Write {key}= for an empty value.", field="data")
+            raise LocalError(f"nothing was entered. Use {key}= for an empty value.", field="data")
         if self._used:
             raise LocalError("standard input can be used for one value only.", field="data")
         self._used = True
         return decode_text(sys.stdin.buffer.read(FILE_BYTES_MAX + 1), "standard input")
 
 
-def _person_there() -> bool:
-    """Whether there is a terminal to ask at, and `-non-interactive` does not forbid it."""
+def _can_prompt() -> bool:
+    """Return whether standard input is a terminal and `-non-interactive` is not set."""
     context = click.get_current_context(silent=True)
     app = None if context is None else context.find_object(App)
     return sys.stdin.isatty() and not (app is not None and app.settings.get("non_interactive"))
 
 
 def hidden(prompt: str) -> str:
-    """A line that the person types unseen. Raises LocalError when there is no terminal to ask at."""
-    if not _person_there():
-        raise LocalError("there is no terminal to ask at. Give the value on standard input, with `-`.")
+    """Prompt for a line without echo. Raises LocalError if there is no terminal."""
+    if not _can_prompt():
+        raise LocalError("cannot prompt without a terminal. Pass `-` to read the value from standard input.")
     import getpass
 
     try:
@@ -254,61 +260,82 @@ def hidden(prompt: str) -> str:
         raise LocalError("nothing was entered.") from None
 
 
-def _remember(context: click.Context, parameter: click.Parameter, value: object) -> None:
+def _store_global_flag(context: click.Context, parameter: click.Parameter, value: object) -> None:
     if value is None:
         return
     app = context.ensure_object(App)
     assert parameter.name is not None
     if parameter.name == "token" and not context.resilient_parsing:
-        app.warn("the token is on the command line, where others can see it. Use `holdfast login` or HOLDFAST_TOKEN.")
+        app.warn(
+            "the token is on the command line, where other users can see it. Use `holdfast login` or HOLDFAST_TOKEN."
+        )
     app.settings[parameter.name] = value
 
 
 def _global(flag: str, name: str, text: str, *, also: tuple[str, ...] = (), **kwargs: Any) -> click.Option:
-    return click.Option([flag, *also, name], callback=_remember, expose_value=False, help=text, **kwargs)
+    return click.Option([flag, *also, name], callback=_store_global_flag, expose_value=False, help=text, **kwargs)
 
 
 GLOBAL_OPTIONS: tuple[click.Option, ...] = (
-    _global("--address", "addresses", "Node to talk to, host:port; several separated by commas.", metavar="ADDRESS"),
+    _global("--address", "addresses", "Node address as host:port, or a comma-separated list.", metavar="ADDRESS"),
     _global("--ca-cert", "ca_file", "The cluster's CA certificate (PEM).", type=click.Path(), metavar="FILE"),
     _global("--client-cert", "client_cert_file", "Client certificate (PEM).", type=click.Path(), metavar="FILE"),
     _global(
-        "--client-key", "client_key_file", "Key of the client certificate (PEM).", type=click.Path(), metavar="FILE"
+        "--client-key",
+        "client_key_file",
+        "Private key of the client certificate (PEM).",
+        type=click.Path(),
+        metavar="FILE",
     ),
-    _global("--tls-server-name", "tls_server_name", "Name to expect in the node's certificate.", metavar="NAME"),
-    _global("--token", "token", "Token to use; better in HOLDFAST_TOKEN or by `holdfast login`.", metavar="TOKEN"),
+    _global("--tls-server-name", "tls_server_name", "Host name to verify in the node's certificate.", metavar="NAME"),
+    _global("--token", "token", "Token. Prefer HOLDFAST_TOKEN or `holdfast login`.", metavar="TOKEN"),
     _global(
         "--namespace",
         "namespace",
-        "Namespace to act in, e.g. team/web.",
+        "Namespace of the request, e.g. team/web.",
         also=("--ns",),
         metavar="NAMESPACE",
         shell_complete=completers.namespaces,
     ),
-    _global("--wrap-ttl", "wrap_ttl_s", "Have the answer wrapped for so long, e.g. 5m.", metavar="DURATION"),
-    _global("--mfa", "mfa", "Code of a second factor, where a policy wants one.", metavar="METHOD:CODE"),
-    _global("--timeout", "timeout_s", "Longest time a call may take, e.g. 10s.", metavar="DURATION"),
-    _global("--format", "format", "How to answer.", type=click.Choice([str(choice) for choice in Format])),
+    _global("--wrap-ttl", "wrap_ttl_s", "Wrap the response in a token with this TTL, e.g. 5m.", metavar="DURATION"),
+    _global("--mfa", "mfa", "MFA passcode, for paths whose policy requires MFA.", metavar="METHOD:CODE"),
+    _global("--timeout", "timeout_s", "Request timeout, including retries, e.g. 10s.", metavar="DURATION"),
+    _global("--format", "format", "Output format.", type=click.Choice([str(choice) for choice in Format])),
     _global(
-        "--tls-skip-verify/--no-tls-skip-verify", "tls_skip_verify", "Trust any certificate: for trials.", default=None
+        "--tls-skip-verify/--no-tls-skip-verify",
+        "tls_skip_verify",
+        "Disable TLS certificate verification (insecure).",
+        default=None,
     ),
-    _global("--non-interactive", "non_interactive", "Ask nothing.", is_flag=True, default=None),
-    _global("--output-curl-string", "output_curl", "Show the request as curl, unsent.", is_flag=True, default=None),
-    _global("--output-policy", "output_policy", "Show the rule that allows it, unsent.", is_flag=True, default=None),
+    _global("--non-interactive", "non_interactive", "Never prompt for input.", is_flag=True, default=None),
+    _global(
+        "--output-curl-string",
+        "output_curl",
+        "Print the request as a curl command instead of sending it.",
+        is_flag=True,
+        default=None,
+    ),
+    _global(
+        "--output-policy",
+        "output_policy",
+        "Print the policy that the request needs instead of sending it.",
+        is_flag=True,
+        default=None,
+    ),
 )
 
 
 class _Common(click.Command):
-    """A command that accepts the global flags wherever they stand and shows its example as it is written."""
+    """A command that accepts the global flags in any position and lists them separately in its help."""
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         own = super().get_params(ctx)
-        taken = {name for option in own for name in option.opts}  # a command's own meaning of a flag wins
+        taken = {name for option in own for name in option.opts}  # a command's own flag overrides a global one
         common: list[click.Parameter] = [option for option in GLOBAL_OPTIONS if not taken.intersection(option.opts)]
         return [*own[:-1], *common, *own[-1:]] if own else common
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Carry the command out; or answer in its place, when its request was shown or its answer is kept wrapped."""
+        """Run the command, or print the request or the wrapping token that replaces its output."""
         try:
             return super().invoke(ctx)
         except InPlaceOfAnswer as instead:
@@ -322,7 +349,7 @@ class _Common(click.Command):
             record = parameter.get_help_record(ctx)
             if record is not None and isinstance(parameter, click.Option):
                 (common if parameter in GLOBAL_OPTIONS else own).append(record)
-        for title, records in (("Options", own), ("Options of every command", common)):
+        for title, records in (("Options", own), ("Global options", common)):
             if records:
                 with formatter.section(title):
                     formatter.write_dl(records)
@@ -330,7 +357,7 @@ class _Common(click.Command):
             self.format_commands(ctx, formatter)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem[str]]:
-        """The commands of a group or, after a dash, the flags as Vault's users write them: `-field=`."""
+        """Complete subcommands or, after a dash, flags in Vault's style: `-field=`."""
         if not incomplete.startswith("-"):
             return [item for item in super().shell_complete(ctx, incomplete) if not item.value.startswith("-")]
         dashes = "--" if incomplete.startswith("--") else "-"
@@ -345,75 +372,77 @@ class _Common(click.Command):
 
 
 class Command(_Common):
-    """A command."""
+    """A command that accepts the global flags."""
 
 
 class Group(_Common, click.Group):
-    """A group of commands. A line needs one command: those that `add_later` names are imported when asked for."""
+    """A command group. Subcommands registered with `add_later` are imported on first use."""
 
     command_class = Command
     group_class = type
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._places: dict[str, str] = {}
+        self._import_paths: dict[str, str] = {}
 
     def add_later(self, places: Mapping[str, str]) -> None:
-        """Add commands by where they are defined: `{"kv": "holdfast.client.cli.kv.commands:kv"}`."""
-        self._places.update(places)
+        """Register commands by import path: `{"kv": "holdfast.client.cli.kv.commands:kv"}`."""
+        self._import_paths.update(places)
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
-        """The names of all commands, sorted."""
-        return sorted({*self.commands, *self._places})
+        """Return the sorted names of all subcommands."""
+        return sorted({*self.commands, *self._import_paths})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
-        """The command of a name, or None."""
+        """Return the subcommand with this name, or None."""
         return self.part(cmd_name)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """The command that a line begins with. Where there is none, the error names those that may be meant."""
+        """Resolve the first argument to a subcommand. The error for an unknown name suggests similar commands."""
         name = args[0]
         if not ctx.resilient_parsing and not name.startswith("-") and self.part(name) is None:
             from difflib import get_close_matches
 
             root = ctx.find_root()
             assert isinstance(root.command, Group)
-            meant = [f"{root.info_name} {line}" for line in root.command.lines_ending_in(name)]
-            meant += [f"{ctx.command_path} {near}" for near in get_close_matches(name, self.list_commands(ctx))]
-            asked = f" Did you mean `{'` or `'.join(meant[:3])}`?" if meant else ""
-            ctx.fail(f"No such command '{name}'.{asked}")
+            suggestions = [f"{root.info_name} {line}" for line in root.command.find_command_lines(name)]
+            suggestions += [f"{ctx.command_path} {near}" for near in get_close_matches(name, self.list_commands(ctx))]
+            hint = f" Did you mean `{'` or `'.join(suggestions[:3])}`?" if suggestions else ""
+            ctx.fail(f"No such command '{name}'.{hint}")
         return super().resolve_command(ctx, args)
 
-    def lines_ending_in(self, name: str) -> list[str]:
-        """How the commands of this name are typed that are somewhere below this one, the shortest first."""
-        below = {part: self.part(part) for part in {*self.commands, *self._places}}
+    def find_command_lines(self, name: str) -> list[str]:
+        """Return the full command lines of all nested commands with this name, shortest first."""
+        below = {part: self.part(part) for part in {*self.commands, *self._import_paths}}
         lines = [
             f"{part} {line}"
             for part, group in below.items()
             if isinstance(group, Group)
-            for line in group.lines_ending_in(name)
+            for line in group.find_command_lines(name)
         ]
         return sorted([name] * (name in below) + lines, key=lambda line: (line.count(" "), line))
 
     def part(self, name: str) -> click.Command | None:
-        """As `get_command`, without a context."""
-        if name not in self.commands and name in self._places:
-            module, _, attribute = self._places[name].partition(":")
+        """Return the subcommand with this name, importing it if necessary, or None."""
+        if name not in self.commands and name in self._import_paths:
+            module, _, attribute = self._import_paths[name].partition(":")
             self.add_command(getattr(importlib.import_module(module), attribute), name)
         return self.commands.get(name)
 
 
 SETTINGS = {"help_option_names": ["-h", "--help"]}
 pass_app = click.make_pass_decorator(App, ensure=True)
-yes_option = click.option("--yes", is_flag=True, help="Do not ask.")
-unasked_option = click.option("--yes", is_flag=True, expose_value=False, hidden=True, help="Nothing is asked here.")
-field_option = click.option("--field", default="", metavar="NAME", help="Print only this field's bare value.")
+yes_option = click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
+unasked_option = click.option(
+    "--yes", is_flag=True, expose_value=False, hidden=True, help="No effect: this command does not prompt."
+)
+field_option = click.option("--field", default="", metavar="NAME", help="Print only the raw value of this field.")
 mount_option = click.option(
     "--mount",
     default="",
     metavar="MOUNT",
-    help="The engine's mount; else the path begins with it.",
+    help="Mount path of the engine. Without it, PATH starts with the mount.",
     shell_complete=completers.mount_names,
 )

@@ -1,7 +1,7 @@
-"""The command line as Vault's users write it, turned into the one click reads. Pure.
+"""Converts Vault-style command lines into the form that click parses. Does no I/O.
 
-`-format=json`, `--format json`, `-n=5`, `-yes=true` and flags after positional arguments all work. What follows a flag
-that takes a value, and everything after `--`, is left alone.
+`-format=json`, `--format json`, `-n=5`, `-yes=true` and flags after positional arguments all work. Flag values and
+everything after `--` are left unchanged.
 """
 
 from __future__ import annotations
@@ -21,33 +21,36 @@ _FALSE = frozenset({"false", "f", "0"})
 
 @dataclass(frozen=True)
 class Vocabulary:
-    """The flags of a command line. valued: those followed by a value. switches: those that stand alone; the second
-    name, where there is one, is the opposite. Names are without dashes; one-letter names are short flags."""
+    """The flags that a command line accepts, named without dashes. One-letter names are short flags.
+
+    valued: flags that take a value.
+    switches: boolean flags, each mapped to its negation if it has one.
+    """
 
     valued: frozenset[str]
     switches: dict[str, str]
 
     @classmethod
     def of(cls, command: click.Command) -> Vocabulary:
-        """All flags of a command and of those below it."""
+        """Collect the flags of a command and all its subcommands."""
         return cls._with(_options(command, below=True))
 
     @classmethod
     def of_line(cls, command: click.Command, arguments: Sequence[str]) -> Vocabulary:
-        """The flags of the commands that a line names. Looking at others would import them."""
+        """Collect the flags of only the commands that the line names, so that no others are imported."""
         known = cls._with(_options(command))
-        waiting = iter(arguments)
-        for argument in waiting:
+        remaining = iter(arguments)
+        for argument in remaining:
             if argument == "--" or not isinstance(command, click.Group):
                 break
             if (flag := _flag(argument, known)) is not None:
                 if known.takes_next(flag):
-                    next(waiting, None)
+                    next(remaining, None)
                 continue
-            below = command.get_command(click.Context(command), argument)
-            if below is None:
+            subcommand = command.get_command(click.Context(command), argument)
+            if subcommand is None:
                 break
-            command, own = below, cls._with(_options(below))
+            command, own = subcommand, cls._with(_options(subcommand))
             known = cls(
                 (known.valued - own.switches.keys()) | own.valued,
                 {name: other for name, other in known.switches.items() if name not in own.valued} | own.switches,
@@ -55,7 +58,7 @@ class Vocabulary:
         return known
 
     def takes_next(self, flag: Sequence[str]) -> bool:
-        """Whether the next word is the value of a flag as `_flag` writes it."""
+        """Return whether `flag`, as returned by `_flag`, takes the next argument as its value."""
         name = flag[0].lstrip("-") if len(flag) == 1 else ""
         return name in self.valued and name not in self.switches
 
@@ -76,7 +79,7 @@ class Vocabulary:
 
 
 def _options(command: click.Command, *, below: bool = False) -> Iterable[click.Option]:
-    # With the command's own settings, because click keeps the help option that is made here.
+    # Use the command's own settings, because click caches the help option that is created here.
     with command.context_class(command, info_name=command.name, **command.context_settings) as context:
         yield from (parameter for parameter in command.get_params(context) if isinstance(parameter, click.Option))
         if below and isinstance(command, click.Group):
@@ -87,13 +90,13 @@ def _options(command: click.Command, *, below: bool = False) -> Iterable[click.O
 
 
 def normalize(arguments: Sequence[str], vocabulary: Vocabulary) -> list[str]:
-    """`arguments` with long flags in two dashes and switches without values."""
+    """Return `arguments` with two dashes on long flags and no values on boolean flags."""
     result: list[str] = []
-    waiting = iter(arguments)
-    for argument in waiting:
+    remaining = iter(arguments)
+    for argument in remaining:
         if argument == "--":
             result.append(argument)
-            result.extend(waiting)
+            result.extend(remaining)
             break
         flag = _flag(argument, vocabulary)
         if flag is None:
@@ -101,12 +104,12 @@ def normalize(arguments: Sequence[str], vocabulary: Vocabulary) -> list[str]:
             continue
         result.extend(flag)
         if vocabulary.takes_next(flag):
-            result.extend(value for value in [next(waiting, None)] if value is not None)
+            result.extend(value for value in [next(remaining, None)] if value is not None)
     return result
 
 
 def _flag(argument: str, vocabulary: Vocabulary) -> list[str] | None:
-    """The words that a flag becomes; None for anything that is no flag."""
+    """Return the normalized arguments for a flag, or None if the argument is not a flag."""
     if short := _SHORT_WITH_VALUE.fullmatch(argument):
         return [short["flag"], short["value"]]
     if _SHORT_WITH_NUMBER.fullmatch(argument):

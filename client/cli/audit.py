@@ -1,4 +1,4 @@
-"""`holdfast audit`: the devices that record every request, and what they recorded."""
+"""`holdfast audit`: manages audit devices and verifies audit logs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from holdfast.client.cli.output import table
 
 @click.group("audit", cls=Group, context_settings=SETTINGS)
 def audit() -> None:
-    """Enable and list audit devices; find values in an audit log and check that none of its lines is missing.
+    """Manage audit devices and verify audit logs.
 
     \b
     Examples:
@@ -29,11 +29,13 @@ def audit() -> None:
 @audit.command(cls=Command, context_settings=SETTINGS)
 @click.argument("type_", metavar="TYPE", shell_complete=completers.plugins("audit"))
 @click.argument("options", nargs=-1)
-@click.option("--path", default="", metavar="PATH", help="Where to enable it.  [default: the type]")
-@click.option("--description", default="", metavar="TEXT", help="For people.")
+@click.option("--path", default="", metavar="PATH", help="Path of the audit device.  [default: the type]")
+@click.option("--description", default="", metavar="TEXT", help="Human-readable description of the audit device.")
 @pass_app
 def enable(app: App, type_: str, options: tuple[str, ...], path: str, description: str) -> None:
-    """Enable an audit device, on every node. From then on no request is served that no device records.
+    """Enable an audit device on every node.
+
+    From then on, a request is served only if at least one audit device records it.
 
     \b
     Examples:
@@ -43,7 +45,7 @@ def enable(app: App, type_: str, options: tuple[str, ...], path: str, descriptio
     given = named_values(options, "options as name=value", field="options")
     path = path.strip("/") or type_
     app.write(f"sys/audit/{path}", {"type": type_, "description": description, "options": given})
-    app.say(f"The audit device {path}/ of type {type_} records every request from now on, on every node.")
+    app.say(f"Enabled the {type_} audit device at {path}/ on every node.")
 
 
 @audit.command(cls=Command, context_settings=SETTINGS)
@@ -51,7 +53,7 @@ def enable(app: App, type_: str, options: tuple[str, ...], path: str, descriptio
 @unasked_option
 @pass_app
 def disable(app: App, path: str) -> None:
-    """Disable an audit device, on every node.
+    """Disable an audit device on every node.
 
     \b
     Example:
@@ -62,10 +64,12 @@ def disable(app: App, path: str) -> None:
 
 
 @audit.command("list", cls=Command, context_settings=SETTINGS)
-@click.option("--detailed", is_flag=True, expose_value=False, help="Taken as Vault takes it; all is shown without.")
+@click.option(
+    "--detailed", is_flag=True, expose_value=False, help="Accepted for Vault compatibility; details are always shown."
+)
 @pass_app
 def list_(app: App) -> None:
-    """List the audit devices.
+    """List the enabled audit devices.
 
     \b
     Examples:
@@ -77,7 +81,7 @@ def list_(app: App) -> None:
         [path, device["type"], " ".join(f"{k}={v}" for k, v in device["options"].items()), device["description"]]
         for path, device in devices.items()
     ]
-    none = "No audit device is enabled: nobody will know who did what. Enable one with `holdfast audit enable`."
+    none = "No audit device is enabled, so requests are not logged. Enable one with `holdfast audit enable`."
     app.show(devices, lambda: table(["Path", "Type", "Options", "Description"], rows) if rows else none)
 
 
@@ -86,33 +90,37 @@ def list_(app: App) -> None:
 @click.argument("value")
 @pass_app
 def hash_(app: App, path: str, value: str) -> None:
-    """Show the hash that stands for a value in the log of a device, to search for it. `-` reads it unseen.
+    """Hash a value, to search for it in an audit log.
+
+    PATH is the audit device. If VALUE is `-`, it is read from standard input or a hidden prompt.
 
     \b
     Example:
       grep "$(holdfast audit hash file -)" /var/log/holdfast/audit.log
     """
-    given = app.data((f"input={value}",)).members
+    parameters = app.data((f"input={value}",)).members
     if value == "-":
-        given = {"input": str(given["input"]).removesuffix("\n")}  # which `echo` adds, and nothing would be found
+        parameters = {
+            "input": str(parameters["input"]).removesuffix("\n")
+        }  # `echo` adds a newline, which would change the hash
     with app.client() as client:
-        answer = client.logical.write(f"sys/audit-hash/{path.strip('/')}", given)
-    hashed = str((answer.data or {}).get("hash", ""))
+        response = client.logical.write(f"sys/audit-hash/{path.strip('/')}", parameters)
+    hashed = str((response.data or {}).get("hash", ""))
     app.show({"hash": hashed}, lambda: hashed)
 
 
 @audit.command(cls=Command, context_settings=SETTINGS)
 @click.argument("files", nargs=-1, required=True, type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@click.option("--offline", is_flag=True, help="Check the chain only; ask no cluster whether it made the lines.")
-@click.option("--mixed", is_flag=True, help="Skip lines of others, as a syslog server's files have them.")
+@click.option("--offline", is_flag=True, help="Check only the hash chain; do not have the cluster verify the MACs.")
+@click.option("--mixed", is_flag=True, help="Skip lines from other programs, as in a syslog file.")
 @pass_app
 def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int:  # noqa: FBT001
-    """Check that no line of an audit log was removed or changed. Give rotated files together, the oldest first.
+    """Check that no audit log line was removed or changed.
 
-    Every line holds the hash of the one before, and the cluster vouches for the last one, and so for all. What cannot
-    be seen in the files: lines cut off at the very end, and files left out before the first one given. Lines that were
-    sent to a syslog server, a socket or by http are distinguished by the chain they are of; a chain begins whenever a
-    node opens the device.
+    Pass rotated files together, oldest first. Each line contains the hash of the previous line, and the cluster
+    verifies the MAC of the last line, which authenticates the whole chain. Lines truncated from the end and files
+    omitted before the first one cannot be detected. Lines from the syslog, socket and http devices carry a chain ID; a
+    new chain starts each time a node opens the device.
 
     \b
     Examples:
@@ -125,7 +133,7 @@ def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int
         chain.read(file)
     chain.finish()
     if not offline and chain.vouched:
-        _ask(app, chain)
+        _verify_macs(app, chain)
     value = {
         "valid": not chain.problems,
         "lines": chain.lines,
@@ -137,32 +145,32 @@ def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int
         "checked_by_cluster": not offline,
         "problems": chain.problems,
     }
-    app.show(value, lambda: _verdict(chain, offline=offline))
+    app.show(value, lambda: _format_result(chain, offline=offline))
     return EXIT_REMOTE if chain.problems else 0
 
 
-def _ask(app: App, chain: Chains) -> None:
-    """Have the cluster check what it alone can: the macs."""
+def _verify_macs(app: App, chain: Chains) -> None:
+    """Have the cluster verify the MACs, since only the cluster has the key."""
     with app.client() as client:
         for begin in range(0, len(chain.vouched), 500):
-            part = chain.vouched[begin : begin + 500]
-            lines = [{"digest": digest, "mac": mac} for digest, mac, _ in part]
-            answer = client.logical.write("sys/audit-verify", {"lines": lines}).data or {}
-            for (_, _, where), valid in zip(part, answer.get("valid", []), strict=True):
+            batch = chain.vouched[begin : begin + 500]
+            lines = [{"digest": digest, "mac": mac} for digest, mac, _ in batch]
+            response = client.logical.write("sys/audit-verify", {"lines": lines}).data or {}
+            for (_, _, where), valid in zip(batch, response.get("valid", []), strict=True):
                 if not valid:
                     chain.problems.append(
-                        f"{where}: this cluster did not write this line, or a line before it was changed"
+                        f"{where}: this cluster did not write this line, or an earlier line was changed"
                     )
 
 
-def _verdict(chain: Chains, *, offline: bool) -> str:
+def _format_result(chain: Chains, *, offline: bool) -> str:
     if chain.problems:
         return "\n".join([*chain.problems, f"NOT VALID: {len(chain.problems)} problems in {chain.lines} lines."])
     if not chain.lines:
-        return "There are no lines."
+        return "The files contain no audit entries."
     text = f"Valid: {chain.lines} lines, none missing or changed."
     if chain.seq:
-        text += f" {chain.first_seq} to {chain.seq} of the chain."
+        text += f" Sequence numbers {chain.first_seq} to {chain.seq}."
         if chain.first_seq != 1:
             text += f" Lines 1 to {chain.first_seq - 1} are not in these files."
     for name, seen in chain.named.items():
@@ -172,5 +180,5 @@ def _verdict(chain: Chains, *, offline: bool) -> str:
     if chain.named:
         text += "\n"
     if offline:
-        text += " The cluster was not asked: who can write the files could have made a chain of their own."
+        text += " The MACs were not verified: anyone with write access to the files could have forged the chain."
     return text

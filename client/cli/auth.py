@@ -1,4 +1,4 @@
-"""`holdfast auth`: the auth methods and where they are mounted."""
+"""`holdfast auth`: manages auth methods."""
 
 from __future__ import annotations
 
@@ -20,36 +20,38 @@ from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound
 
 _LOGIN_HELP = {
-    "token": "holdfast login\n  Asks for a token, checks it and keeps it.",
-    "userpass": "holdfast login -method=userpass username=NAME\n  Asks for the password. Add -path=PATH for a method"
-    " that is enabled elsewhere than at userpass/.",
-    "ldap": "holdfast login -method=ldap username=NAME\n  Asks for the password of the directory. Add -path=PATH for a"
-    " method that is enabled elsewhere than at ldap/.",
-    "approle": "holdfast login -method=approle role_id=ID secret_id=-\n  Takes the secret id from standard input. Add"
-    " -path=PATH for a method that is enabled elsewhere than at approle/.",
-    "jwt": "holdfast login -method=jwt role=ROLE jwt=@FILE\n  Takes a token that somebody else has signed. Add"
-    " -path=PATH for a method that is enabled elsewhere than at jwt/.",
-    "oidc": "holdfast login -method=oidc role=ROLE\n  Opens a browser to log in with. Add skip_browser=true to open it"
-    " yourself, port=PORT to wait elsewhere than at 8250, and -path=PATH for a method that is not at oidc/.",
-    "aws": "holdfast login -method=aws role=ROLE\n  Signs with the credentials of AWS's own command, or with those in"
-    " aws_access_key_id= and aws_secret_access_key=. Add header_value=, region= and -path=PATH where they are wanted.",
-    "radius": "holdfast login -method=radius username=NAME\n  Asks for the password of the RADIUS server. Add"
-    " -path=PATH for a method that is enabled elsewhere than at radius/.",
-    "github": "holdfast login -method=github\n  Asks for a personal access token of GitHub. Add -path=PATH for a method"
-    " that is enabled elsewhere than at github/.",
-    "kerberos": "holdfast login -method=kerberos service=HTTP/HOST\n  Shows the Kerberos ticket that kinit got. Add"
-    " -path=PATH for a method that is enabled elsewhere than at kerberos/.",
-    "azure": "holdfast login -method=azure role=ROLE jwt=@FILE\n  Takes a managed identity's token. Add -path=PATH for"
-    " a method that is enabled elsewhere than at azure/.",
-    "gcp": "holdfast login -method=gcp role=ROLE jwt=@FILE\n  Takes a token of an instance, or one that a service"
-    " account has signed. Add -path=PATH for a method that is enabled elsewhere than at gcp/.",
-    "cert": "holdfast login -method=cert -client-cert=FILE -client-key=FILE\n  Shows a client certificate. name=ROLE"
-    " tries that role only. Add -path=PATH for a method that is enabled elsewhere than at cert/.",
+    "token": "holdfast login\n  Prompts for a token, validates it and stores it.",
+    "userpass": "holdfast login -method=userpass username=NAME\n  Prompts for the password. Add -path=PATH if the"
+    " method"
+    " is not mounted at userpass/.",
+    "ldap": "holdfast login -method=ldap username=NAME\n  Prompts for the LDAP password. Add -path=PATH if the method"
+    " is not mounted at ldap/.",
+    "approle": "holdfast login -method=approle role_id=ID secret_id=-\n  Reads the secret ID from standard input. Add"
+    " -path=PATH if the method is not mounted at approle/.",
+    "jwt": "holdfast login -method=jwt role=ROLE jwt=@FILE\n  Sends a JWT from a trusted issuer. Add -path=PATH if"
+    " the method is not mounted at jwt/.",
+    "oidc": "holdfast login -method=oidc role=ROLE\n  Opens a browser. Add skip_browser=true to open the URL"
+    " yourself, port=PORT to change the callback port from 8250, and -path=PATH if the method is not mounted"
+    " at oidc/.",
+    "aws": "holdfast login -method=aws role=ROLE\n  Signs a request with the AWS CLI's credentials, or with"
+    " aws_access_key_id= and aws_secret_access_key=. Add header_value=, region= and -path=PATH as needed.",
+    "radius": "holdfast login -method=radius username=NAME\n  Prompts for the RADIUS password. Add -path=PATH if the"
+    " method is not mounted at radius/.",
+    "github": "holdfast login -method=github\n  Prompts for a GitHub personal access token. Add -path=PATH if the"
+    " method is not mounted at github/.",
+    "kerberos": "holdfast login -method=kerberos service=HTTP/HOST\n  Uses the Kerberos ticket obtained with kinit. Add"
+    " -path=PATH if the method is not mounted at kerberos/.",
+    "azure": "holdfast login -method=azure role=ROLE jwt=@FILE\n  Sends a managed identity's access token. Add"
+    " -path=PATH if the method is not mounted at azure/.",
+    "gcp": "holdfast login -method=gcp role=ROLE jwt=@FILE\n  Sends an instance identity token or a JWT signed by a"
+    " service account. Add -path=PATH if the method is not mounted at gcp/.",
+    "cert": "holdfast login -method=cert -client-cert=FILE -client-key=FILE\n  Presents a TLS client certificate. Add"
+    " name=ROLE to try only that role, and -path=PATH if the method is not mounted at cert/.",
 }
 
 
 class _Auth(Group):
-    """`holdfast auth`, and Vault's old `auth -method=userpass NAME=VALUE...`, which logs in."""
+    """`holdfast auth`, which also accepts Vault's legacy login form, `auth -method=userpass NAME=VALUE...`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if any(argument == "--method" or argument.startswith("--method=") for argument in args):
@@ -59,7 +61,9 @@ class _Auth(Group):
 
 
 @click.group("auth", cls=_Auth, context_settings=SETTINGS, invoke_without_command=True)
-@click.option("--method", type=click.Choice(METHODS), default=None, help="Log in, as `holdfast login` does.")
+@click.option(
+    "--method", type=click.Choice(METHODS), default=None, help="Log in with this auth method, like `holdfast login`."
+)
 @click.pass_context
 def auth(ctx: click.Context, method: str | None) -> None:
     """Enable, list, tune, move and disable auth methods.
@@ -79,10 +83,10 @@ def auth(ctx: click.Context, method: str | None) -> None:
 
 
 @auth.command("list", cls=Command, context_settings=SETTINGS)
-@click.option("--detailed", is_flag=True, help="Show also how each is tuned.")
+@click.option("--detailed", is_flag=True, help="Also show each auth method's settings.")
 @pass_app
 def list_(app: App, detailed: bool) -> None:  # noqa: FBT001
-    """List the auth methods.
+    """List the enabled auth methods.
 
     \b
     Examples:
@@ -95,8 +99,8 @@ def list_(app: App, detailed: bool) -> None:  # noqa: FBT001
 
 @auth.command(cls=Command, context_settings=SETTINGS)
 @click.argument("type_", metavar="TYPE", shell_complete=completers.plugins("auth"))
-@click.option("--path", default="", metavar="PATH", help="Where to enable it.  [default: the type]")
-@click.option("--description", default="", metavar="TEXT", help="For people.")
+@click.option("--path", default="", metavar="PATH", help="Mount path of the auth method.  [default: the type]")
+@click.option("--description", default="", metavar="TEXT", help="Human-readable description of the auth method.")
 @local_option
 @token_type_option
 @mount_settings
@@ -109,32 +113,32 @@ def enable(app: App, /, type_: str, path: str, description: str, local: bool, **
       holdfast auth enable userpass
       holdfast auth enable -path=machines -description="the fleet" approle
     """
-    path = _bare(path) or type_
-    asked: dict[str, Any] = {"type": type_, "description": description} | ({"local": True} if local else {})
+    path = _strip_auth_prefix(path) or type_
+    parameters: dict[str, Any] = {"type": type_, "description": description} | ({"local": True} if local else {})
     if config := given_settings(settings):
-        asked["config"] = config
-    app.write(f"sys/auth/{path}", asked)
-    app.say(f"The auth method {type_} is enabled at auth/{path}/.")
+        parameters["config"] = config
+    app.write(f"sys/auth/{path}", parameters)
+    app.say(f"Enabled the {type_} auth method at auth/{path}/.")
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.auth_mounts)
-@click.option("--description", default=None, metavar="TEXT", help="For people.")
+@click.option("--description", default=None, metavar="TEXT", help="Human-readable description of the auth method.")
 @token_type_option
 @mount_settings
 @pass_app
 def tune(app: App, /, path: str, **settings: Any) -> None:
-    """Change the description or the settings of an auth method.
+    """Change an auth method's description or settings.
 
     \b
     Examples:
       holdfast auth tune -description="people" userpass
       holdfast auth tune -default-lease-ttl=8h -max-lease-ttl=24h userpass
     """
-    asked = given_settings(settings)
-    if not asked:
-        raise LocalError("say what to change, such as -description or -max-lease-ttl.", field="-description")
-    app.write(f"sys/auth/{_bare(path)}/tune", asked)
+    parameters = given_settings(settings)
+    if not parameters:
+        raise LocalError("specify a setting to change, such as -description or -max-lease-ttl.", field="-description")
+    app.write(f"sys/auth/{_strip_auth_prefix(path)}/tune", parameters)
     app.say("Changed.")
 
 
@@ -143,14 +147,15 @@ def tune(app: App, /, path: str, **settings: Any) -> None:
 @click.argument("destination")
 @pass_app
 def move(app: App, source: str, destination: str) -> None:
-    """Move an auth method to another path. Its users, roles and tokens stay; policies that name the old path do not
-    follow.
+    """Move an auth method to another path.
+
+    Its users, roles and tokens are preserved. Policies that refer to the old path are not updated.
 
     \b
     Example:
       holdfast auth move userpass people
     """
-    source, destination = _bare(source), _bare(destination)
+    source, destination = _strip_auth_prefix(source), _strip_auth_prefix(destination)
     app.write("sys/remount", {"from": f"auth/{source}", "to": f"auth/{destination}"})
     app.say(f"Moved to auth/{destination}/.")
 
@@ -160,14 +165,16 @@ def move(app: App, source: str, destination: str) -> None:
 @yes_option
 @pass_app
 def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
-    """Disable an auth method. Everything that it keeps is destroyed, and every token that came of it ends at once.
+    """Disable an auth method.
+
+    All its data is destroyed, and every token that it issued is revoked immediately.
 
     \b
     Example:
       holdfast auth disable userpass
     """
-    path = _bare(path)
-    app.confirm(f"Every token that came of auth/{path}/ ends, and what it keeps is destroyed for good.", yes=yes)
+    path = _strip_auth_prefix(path)
+    app.confirm(f"This revokes every token issued by auth/{path}/ and permanently destroys its data.", yes=yes)
     app.delete(f"sys/auth/{path}")
     app.say("Disabled.")
 
@@ -176,24 +183,26 @@ def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
 @click.argument("method", metavar="TYPE|PATH", shell_complete=completers.auth_mounts)
 @pass_app
 def help_(app: App, method: str) -> None:
-    """Show how to log in by a method, given its type or where it is enabled.
+    """Show how to log in with an auth method.
+
+    The argument is the method's type or its mount path.
 
     \b
     Examples:
       holdfast auth help userpass
       holdfast auth help staff/
     """
-    path = _bare(method)
+    path = _strip_auth_prefix(method)
     if path in _LOGIN_HELP:
         click.echo(_LOGIN_HELP[path])
         return
     enabled = app.read("sys/auth")
     if f"{path}/" not in enabled:
         raise NotFound(f"no auth method is enabled at {path}/; the types are {', '.join(METHODS)}.")
-    found = enabled[f"{path}/"]["type"]
-    click.echo(_LOGIN_HELP.get(found, f"{found}: see `holdfast path-help auth/{path}`."))
+    method_type = enabled[f"{path}/"]["type"]
+    click.echo(_LOGIN_HELP.get(method_type, f"{method_type}: see `holdfast path-help auth/{path}`."))
 
 
-def _bare(path: str) -> str:
-    """A method's path without "auth/", which both forms are used with."""
+def _strip_auth_prefix(path: str) -> str:
+    """Strip the optional "auth/" prefix from a mount path."""
     return path.strip("/").removeprefix("auth/")

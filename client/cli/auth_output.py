@@ -1,4 +1,4 @@
-"""How commands show a token that was made or renewed."""
+"""Output of a newly issued or renewed token."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _NAMES = {
 
 
 def show_auth(app: App, answer: LogicalResponse, field: str = "", *, heading: str = "") -> None:
-    """Answer with a token, or with one field of it."""
+    """Print the token in a response, or one field of it."""
     auth: Mapping[str, Any] = answer.auth or {}
     if field:
         app.show_field(named(auth), field)
@@ -33,6 +33,6 @@ def show_auth(app: App, answer: LogicalResponse, field: str = "", *, heading: st
 
 
 def named(auth: Mapping[str, Any]) -> dict[str, Any]:
-    """Vault's names in tables and for -field."""
-    found = {name: auth[source] for name, source in _NAMES.items() if auth.get(source) not in (None, "")}
-    return found | {f"token_meta_{name}": value for name, value in (auth.get("metadata") or {}).items()}
+    """Return the token's fields under the names that Vault uses in tables and for -field."""
+    fields = {name: auth[source] for name, source in _NAMES.items() if auth.get(source) not in (None, "")}
+    return fields | {f"token_meta_{name}": value for name, value in (auth.get("metadata") or {}).items()}

@@ -1,4 +1,4 @@
-"""The client of a command, which may show a request instead of sending it, and knows answers that are kept wrapped."""
+"""The CLI's client, which implements `-output-curl-string`, `-output-policy` and `-wrap-ttl`."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ T = TypeVar("T")
 
 
 class Output(enum.Enum):
-    """What is shown of a request in place of sending it."""
+    """The form in which a request is printed instead of being sent."""
 
     CURL = "curl"
     POLICY = "policy"
 
 
 class CommandClient(Client):
-    """Raises RequestShown instead of sending a request that is to be shown, and AnswerWrapped for a wrapped answer."""
+    """Raises RequestShown for a request that is printed instead of sent, and AnswerWrapped for a wrapped response."""
 
     def __init__(self, config: ClientConfig, output: Output | None, caution: Callable[[str], None]) -> None:
-        """caution: called with every warning in an answer."""
+        """Create the client. `caution` is called with each warning in a response."""
         super().__init__(config)
         self._output = output
         self._caution = caution
@@ -42,30 +42,32 @@ class CommandClient(Client):
             request = request_of(call)
             raise RequestShown(request.as_policy(sudo=self._takes_sudo(request)))
         if self._config.wrap_ttl_s and "KvService" in call.method:
-            # Only what is asked for by path can be wrapped. What has no answer has nothing to wrap.
+            # Only LogicalService responses can be wrapped. An empty response has nothing to wrap.
             self._execute(request_of(call).as_call())
             return cast("T", None)
         try:
-            answer: Any = super()._execute(call)
+            response: Any = super()._execute(call)
         except FailedPrecondition as error:
             if error.details.get("ask") != "by path":
                 raise
-            answer = super()._execute(request_of(call).as_call())  # it waits for approval
-        if isinstance(answer, LogicalResponse):
-            if not request_of(call).path.startswith("sys/internal/"):  # what the command looks up by itself
-                for warning in answer.warnings:
+            response = super()._execute(request_of(call).as_call())  # the request needs approval
+        if isinstance(response, LogicalResponse):
+            if not request_of(call).path.startswith("sys/internal/"):  # the CLI's own lookups
+                for warning in response.warnings:
                     self._caution(warning)
-            if answer.wrap_info is not None:
-                raise AnswerWrapped(answer)
-        return cast("T", answer)
+            if response.wrap_info is not None:
+                raise AnswerWrapped(response)
+        return cast("T", response)
 
     def _takes_sudo(self, request: ApiRequest) -> bool:
-        """Whether the path declares that it does; no where the cluster cannot be asked."""
-        asked = logical.read(f"sys/internal/help/{request.path.strip('/')}", None, stale=False)
+        """Return whether the path requires sudo, or False if the cluster cannot be queried."""
+        call = logical.read(f"sys/internal/help/{request.path.strip('/')}", None, stale=False)
         try:
-            found = super()._execute(asked).data or {}
+            help_data = super()._execute(call).data or {}
         except HoldfastError:
             return False
-        meant = ("create", "update") if request.operation == "write" else (request.operation,)
-        declared = [spec["operations"].get(operation) or {} for spec in found.get("paths", ()) for operation in meant]
+        operations = ("create", "update") if request.operation == "write" else (request.operation,)
+        declared = [
+            spec["operations"].get(operation) or {} for spec in help_data.get("paths", ()) for operation in operations
+        ]
         return any("sudo" in operation.get("capabilities", ()) for operation in declared)

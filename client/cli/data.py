@@ -1,4 +1,4 @@
-"""Secret data as it is written on the command line: `key=value`, `key=@file`, `key=-`, `@whole.json`, `-`."""
+"""Parsing of data arguments: `key=value`, `key=@file`, `key=-`, `@whole.json` and `-`."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 
 FILE_BYTES_MAX = 1024 * 1024
-"""The largest file or standard input read, in bytes: the most that a secret may hold."""
+"""The maximum size of a file or of standard input, in bytes. Equal to the maximum size of a secret."""
 
-_TELLING = re.compile(
+_SENSITIVE_KEY = re.compile(
     r"pass(word|wd|phrase|code)?|pwd|secret|token|private|credential|api.?key|access.?key|encryption.?key|\bkey\b|\bpin\b",
     re.IGNORECASE,
 )
@@ -24,8 +24,11 @@ _TELLING = re.compile(
 
 @dataclass(frozen=True)
 class GivenData:
-    """What was given. exposed: the keys whose values stood on the command line and look like secrets. marked: those
-    whose values begin with a byte-order mark, which is kept: what a file holds is not ours to change."""
+    """Parsed data arguments.
+
+    exposed: keys that look secret and whose values were on the command line.
+    marked: keys whose values begin with a byte-order mark. The mark is preserved, like all file content.
+    """
 
     members: dict[str, Any] = field(repr=False)
     exposed: tuple[str, ...] = ()
@@ -33,12 +36,11 @@ class GivenData:
 
 
 def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) -> GivenData:
-    """The object that the arguments describe.
+    """Parse data arguments into an object.
 
-    A value is taken literally, except that `@name` is the content of that file, `-` is `read_input(key)`, and a leading
-    backslash makes a literal `@` or `-`. A key given more than once has a list. `@name` and `-` alone are a whole JSON
-    object. Raises LocalError, which never
-    shows a value.
+    Values are literal, except that `@name` reads a file, `-` calls `read_input(key)`, and a leading backslash escapes
+    `@` or `-`. A repeated key yields a list. `@name` or `-` without a key is a whole JSON object. Raises LocalError,
+    whose message never contains a value.
     """
     members: dict[str, Any] = {}
     exposed: list[str] = []
@@ -46,17 +48,15 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
     repeated: dict[str, list[str]] = {}
     for argument in arguments:
         if argument == "-":
-            _merge(members, _whole(read_input(""), "standard input"))
+            _merge(members, _parse_object(read_input(""), "standard input"))
         elif argument.startswith("@"):
-            _merge(members, _whole(_read_file(argument[1:]), argument[1:]))
+            _merge(members, _parse_object(_read_file(argument[1:]), argument[1:]))
         else:
             key, equals, value = argument.partition("=")
             if not equals or not key:
-                raise LocalError(
-                    "one of the arguments is not data. Write key=value, key=@file, key=- or @file.json.", field="data"
-                )
+                raise LocalError("invalid data argument. Use key=value, key=@file, key=- or @file.json.", field="data")
             literal, text = _value(key, value, read_input)
-            if literal and text and _TELLING.search(key):
+            if literal and text and _SENSITIVE_KEY.search(key):
                 exposed.append(key)
             if text.startswith(MARK):
                 marked.append(key)
@@ -66,19 +66,22 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
 
 
 def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:
-    """Arguments such as `name=value`, as they stand. written: how to write one, for whoever did not. field: the flag
-    or argument that they are of. Raises LocalError."""
+    """Parse literal `name=value` arguments. Raises LocalError.
+
+    written: the expected syntax, for the error message.
+    field: the flag or argument being parsed.
+    """
     named = dict[str, str]()
     for argument in arguments:
         name, equals, value = argument.partition("=")
         if not name or not equals:
-            raise LocalError(f"write {written}.", field=field)
+            raise LocalError(f"expected {written}.", field=field)
         named[name] = value
     return named
 
 
 def _value(key: str, value: str, read_input: Callable[[str], str]) -> tuple[bool, str]:
-    """Whether the value stood on the command line, and the value."""
+    """Return whether the value was literally on the command line, and the value."""
     if value == "-":
         return False, read_input(key)
     if value.startswith("@"):
@@ -100,31 +103,31 @@ def _read_file(name: str) -> str:
         with Path(name).expanduser().open("rb") as file:
             return decode_text(file.read(FILE_BYTES_MAX + 1), name)
     except OSError as problem:
-        raise LocalError(f"the file {name} cannot be read: {problem.strerror}.", field="data") from None
+        raise LocalError(f"cannot read {name}: {problem.strerror}.", field="data") from None
 
 
 def decode_text(content: bytes, source: str) -> str:
-    """The text that `content` is. Raises LocalError when it is too large or not UTF-8."""
+    """Decode `content` as UTF-8. Raises LocalError if it is too large or invalid."""
     if len(content) > FILE_BYTES_MAX:
-        raise LocalError(f"{source} is larger than 1 MiB, the most that a secret may hold.", field="data")
+        raise LocalError(f"{source} is larger than 1 MiB, the maximum size of a secret.", field="data")
     return decoded(content, source)
 
 
-def _whole(text: str, source: str) -> dict[str, Any]:
+def _parse_object(text: str, source: str) -> dict[str, Any]:
     try:
-        value = json_codec.loads(without_mark(text), object_pairs_hook=_unique)
+        value = json_codec.loads(without_mark(text), object_pairs_hook=_reject_duplicates)
     except LocalError:
         raise
     except (ValueError, RecursionError) as problem:
         where = f" (line {problem.lineno}, column {problem.colno})" if isinstance(problem, json.JSONDecodeError) else ""
         raise LocalError(f"{source} is not valid JSON{where}.", field="data") from None
     if not isinstance(value, dict):
-        raise LocalError(f"{source} must hold a JSON object, that is, members in braces.", field="data")
+        raise LocalError(f"{source} must contain a JSON object.", field="data")
     return value
 
 
-def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     members = dict(pairs)
     if len(members) != len(pairs):
-        raise LocalError("the JSON has an object that holds a key twice.", field="data")
+        raise LocalError("the JSON contains an object with a duplicate key.", field="data")
     return members

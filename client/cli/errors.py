@@ -1,4 +1,4 @@
-"""How a failure is shown: what happened and why (the error's own words), what to do next, and an exit code."""
+"""Error output: the message, a suggested next step, and the exit code."""
 
 from __future__ import annotations
 
@@ -15,58 +15,69 @@ from holdfast.proto.errors import HoldfastError
 EXIT_LOCAL = 1
 EXIT_REMOTE = 2
 
-_NEXT: tuple[tuple[type[HoldfastError], str], ...] = (
+_NEXT_STEPS: tuple[tuple[type[HoldfastError], str], ...] = (
     (errors.Unauthenticated, "run `holdfast login`, or set HOLDFAST_TOKEN to a valid token"),
     (
         errors.PermissionDenied,
-        "add -output-policy to print the rule that it needs; `holdfast policy why-denied` says what decided",
+        (
+            "add -output-policy to print the required policy, or run `holdfast policy why-denied` to see the"
+            " deciding rule"
+        ),
     ),
     (errors.Uninitialized, "run `holdfast operator init` once, then `holdfast operator unseal` on each node"),
-    (errors.Sealed, "run `holdfast operator unseal` on this node, or name another one with -address"),
-    (errors.NoLeader, "see `holdfast status` on each node; a majority must run and be connected, sealed or not"),
-    (errors.ShareRejected, "give another share"),
-    (errors.NoSpace, "delete what is not needed, or make room on the nodes' disks"),
-    (errors.Overloaded, "try again later, and more slowly"),
-    (errors.OutcomeUnknown, "look at the current state before repeating it"),
-    (errors.Fatal, "see the node's log; it stops rather than serve doubtful data"),
+    (errors.Sealed, "run `holdfast operator unseal` on this node, or select another node with -address"),
+    (
+        errors.NoLeader,
+        "run `holdfast status` on each node; a majority must be running and connected, whether sealed or not",
+    ),
+    (errors.ShareRejected, "enter another key share"),
+    (errors.NoSpace, "delete unneeded data, or free disk space on the nodes"),
+    (errors.Overloaded, "retry later, at a lower rate"),
+    (errors.OutcomeUnknown, "check the current state before retrying"),
+    (errors.Fatal, "see the node's log; a node stops rather than serve data that may be corrupt"),
 )
 
-_MEANT: dict[type[HoldfastError], str] = {errors.Unauthenticated: "token", errors.PermissionDenied: "policies do not"}
-"""What the message says when the next step is meant: a wrong password, a lockout or a missing code has another one."""
+_REQUIRED_TEXT: dict[type[HoldfastError], str] = {
+    errors.Unauthenticated: "token",
+    errors.PermissionDenied: "policies do not",
+}
+"""Text that the message must contain for the next step to apply. A wrong password, a lockout or a missing MFA passcode
+needs a different step.
+"""
 
-_OF_A_NODE = (errors.Unavailable, errors.Overloaded, errors.OutcomeUnknown, errors.Fatal)
-"""What one node answers and another one might not: it helps to know which ones did."""
+_NODE_ERRORS = (errors.Unavailable, errors.Overloaded, errors.OutcomeUnknown, errors.Fatal)
+"""Errors that are specific to a node, for which the output lists the nodes that were tried."""
 
 
 class Declined(LocalError):
-    """The question was answered with no, or could not be asked."""
+    """The user declined a confirmation prompt, or could not be prompted."""
 
 
 def exit_code(error: HoldfastError) -> int:
-    """1 for a mistake on this side, 2 for anything that a node or the way to it answered with."""
+    """Return 1 for a local error, and 2 for an error from a node or the network."""
     return EXIT_LOCAL if isinstance(error, LocalError) else EXIT_REMOTE
 
 
 def next_step(error: HoldfastError) -> str:
-    """What to do about it, where the message does not say so itself; else an empty string."""
-    for cls, words in _MEANT.items():
+    """Return the suggested next step, or an empty string if the message already includes one."""
+    for cls, words in _REQUIRED_TEXT.items():
         if isinstance(error, cls) and words not in error.message:
             return ""
-    for cls, step in _NEXT:
+    for cls, step in _NEXT_STEPS:
         if isinstance(error, cls):
-            said = "`holdfast " in error.message or step in error.message.lower()
-            return "" if said else step
+            included = "`holdfast " in error.message or step in error.message.lower()
+            return "" if included else step
     return ""
 
 
 def asked(error: HoldfastError) -> str:
-    """The nodes that were asked in vain, where they are not in the message; else an empty string."""
+    """Return the nodes that were tried, or an empty string if the message already lists them."""
     nodes = str(error.details.get("asked", ""))
-    return nodes if isinstance(error, _OF_A_NODE) and nodes not in error.message else ""
+    return nodes if isinstance(error, _NODE_ERRORS) and nodes not in error.message else ""
 
 
 def tell(error: HoldfastError, chosen: Format) -> str:
-    """The text for standard error."""
+    """Format an error for standard error."""
     if chosen is Format.JSON:
         facts = {
             "reason": error.reason,
@@ -80,14 +91,14 @@ def tell(error: HoldfastError, chosen: Format) -> str:
         return to_json({"error": facts})
     lines = [f"Error: {plain(error.message)}"]
     if nodes := asked(error):
-        lines.append(f"Asked: {plain(nodes)}.")
+        lines.append(f"Tried: {plain(nodes)}.")
     if step := next_step(error):
         lines.append(f"Next: {step}.")
     return "\n".join(lines)
 
 
 def show_usage(error: click.ClickException, chosen: Format) -> str:
-    """The text for standard error of a command line that was not understood."""
+    """Format a usage error for standard error."""
     message = error.format_message()
     if chosen is Format.JSON:
         return to_json({"error": {"reason": "USAGE", "message": message, "next": None, "retryable": False}})
@@ -99,7 +110,7 @@ def show_usage(error: click.ClickException, chosen: Format) -> str:
 
 
 class Screen(Protocol):
-    """What a command answers on: see App."""
+    """The output methods of `App`."""
 
     def show(self, value: object, text: Callable[[], str]) -> None: ...
 
@@ -107,8 +118,8 @@ class Screen(Protocol):
 
 
 class InPlaceOfAnswer(Exception):
-    """Ends a command that has another answer than its own."""
+    """Ends a command early and replaces its normal output."""
 
     def show(self, app: Screen, field: str) -> None:
-        """Give that answer; field: what `-field` names."""
+        """Print the replacement output. `field` is the value of `-field`."""
         raise NotImplementedError

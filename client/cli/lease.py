@@ -1,4 +1,4 @@
-"""`holdfast lease`: what was given for a time, and taking it back."""
+"""`holdfast lease`: looks up, renews and revokes leases."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from holdfast.proto.errors import NotFound
 
 @click.group("lease", cls=Group, context_settings=SETTINGS)
 def lease() -> None:
-    """Look up, renew and revoke leases: secrets that were given for a time.
+    """Look up, renew and revoke leases.
 
     \b
     Examples:
@@ -28,44 +28,44 @@ def lease() -> None:
 @click.argument("lease_id", metavar="LEASE", shell_complete=completers.leases)
 @pass_app
 def lookup(app: App, lease_id: str) -> None:
-    """Show when a lease was given, and how long it lives yet.
+    """Show a lease's issue time and remaining TTL.
 
     \b
     Example:
       holdfast lease lookup database/creds/web/LEASE
     """
     with app.client() as client:
-        answer = client.logical.write("sys/leases/lookup", {"lease_id": lease_id})
-    show_answer(app, answer, "")
+        response = client.logical.write("sys/leases/lookup", {"lease_id": lease_id})
+    show_answer(app, response, "")
 
 
 @lease.command(cls=Command, context_settings=SETTINGS)
 @click.argument("lease_id", metavar="LEASE", shell_complete=completers.leases)
-@click.option("--increment", default="", metavar="DURATION", help="How long it is to live from now on.")
+@click.option("--increment", default="", metavar="DURATION", help="Requested TTL, counted from now.")
 @pass_app
 def renew(app: App, lease_id: str, increment: str) -> None:
-    """Let a lease live longer, from now on, as far as its longest life allows.
+    """Renew a lease, up to its maximum TTL.
 
     \b
     Examples:
       holdfast lease renew database/creds/web/LEASE
       holdfast lease renew -increment=1h database/creds/web/LEASE
     """
-    asked = {"lease_id": lease_id} | ({"increment": increment} if increment else {})
+    parameters = {"lease_id": lease_id} | ({"increment": increment} if increment else {})
     with app.client() as client:
-        answer = client.logical.write("sys/leases/renew", asked)
-    show_answer(app, answer, "")
+        response = client.logical.write("sys/leases/renew", parameters)
+    show_answer(app, response, "")
 
 
 @lease.command(cls=Command, context_settings=SETTINGS)
 @click.argument("lease_id", metavar="LEASE|PREFIX", shell_complete=completers.leases)
-@click.option("--prefix", is_flag=True, help="All leases, and tokens, that were given below this path.")
-@click.option("--force", is_flag=True, help="With -prefix: end them even when what was given cannot be taken back.")
-@click.option("--sync", is_flag=True, help="Wait until it is done; else it is noted and done by the leader.")
+@click.option("--prefix", is_flag=True, help="Revoke all leases and tokens issued under this path.")
+@click.option("--force", is_flag=True, help="With -prefix: remove the leases even if revoking their secrets fails.")
+@click.option("--sync", is_flag=True, help="Wait for the revocation instead of queuing it on the leader.")
 @unasked_option
 @pass_app
 def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> None:  # noqa: FBT001
-    """Take back what was given with a lease, or with all leases below a path.
+    """Revoke a lease, or all leases under a prefix.
 
     \b
     Examples:
@@ -75,20 +75,20 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> No
       holdfast lease revoke -prefix -force database
     """
     if force and not prefix:
-        raise LocalError("-force ends all leases below a path: add -prefix.", field="-force")
+        raise LocalError("-force requires -prefix.", field="-force")
     if force and sync:
-        raise LocalError("-force is carried out by the leader by itself: leave out -sync.", field="-sync")
+        raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
     data: dict[str, object] = {"sync": True} if sync else {}
     if prefix:
         call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{lease_id.strip('/')}"
     else:
         call, data = "sys/leases/revoke", {"lease_id": lease_id, "sync": sync}
     with app.client() as client:
-        answer = client.logical.write(call, data)
-    tokens = (answer.data or {}).get("revoked")
+        response = client.logical.write(call, data)
+    tokens = (response.data or {}).get("revoked")
     if tokens == 0:
-        raise NotFound("nothing was revoked: no lease and no token is below this path.")
+        raise NotFound("nothing was revoked: no lease or token exists under this path.")
     if tokens is not None:
-        app.show(envelope(answer), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
+        app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
         return
-    show_answer(app, answer, "", done="Revoked." if sync else "Noted: the leader takes back what was given.")
+    show_answer(app, response, "", done="Revoked." if sync else "Revocation queued.")

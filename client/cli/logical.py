@@ -1,4 +1,4 @@
-"""`holdfast read|write|patch|list|delete`: any engine by path."""
+"""`holdfast read|write|patch|list|delete`: generic operations on API paths."""
 
 from __future__ import annotations
 
@@ -30,29 +30,31 @@ _data = click.argument("data", nargs=-1, shell_complete=completers.data)
 @field_option
 @pass_app
 def read(app: App, path: str, data: tuple[str, ...], field: str) -> None:
-    """Read any path.
+    """Read data from an API path.
 
     \b
     Examples:
       holdfast read auth/token/lookup-self
       holdfast read -format=json secret/data/myapp/db
     """
-    given = app.data(data).members
-    with app.client() as client, _pointing_to_kv(app, client, path, "get"):
-        answer = client.logical.read(path, given)
-    if answer.data is None:
-        raise NotFound("there is nothing at this path.")
-    show_answer(app, answer, field)
+    parameters = app.data(data).members
+    with app.client() as client, _kv_path_hint(app, client, path, "get"):
+        response = client.logical.read(path, parameters)
+    if response.data is None:
+        raise NotFound("no data exists at this path.")
+    show_answer(app, response, field)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @_path
 @_data
-@click.option("-f", "--force", is_flag=True, help="Write without data.")
+@click.option("-f", "--force", is_flag=True, help="Allow a write without data.")
 @field_option
 @pass_app
 def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -> None:  # noqa: FBT001
-    """Write to any path; data as in `holdfast kv put`.
+    """Write data to an API path.
+
+    Data arguments have the same syntax as in `holdfast kv put`.
 
     \b
     Examples:
@@ -60,11 +62,11 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
       holdfast write -force sys/step-down
     """
     if not data and not force:
-        raise LocalError("no data was given. Write key=value, or add -force to write without any.", field="data")
-    given = app.data(data).members
-    with app.client() as client, _pointing_to_kv(app, client, path, "put"):
-        answer = client.logical.write(path, given)
-    show_answer(app, answer, field, done="Written.")
+        raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
+    parameters = app.data(data).members
+    with app.client() as client, _kv_path_hint(app, client, path, "put"):
+        response = client.logical.write(path, parameters)
+    show_answer(app, response, field, done="Written.")
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -73,18 +75,20 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
 @field_option
 @pass_app
 def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
-    """Change a part of what any path holds; data as in `holdfast kv put`. Needs the capability "patch".
+    """Update part of the data at an API path.
+
+    Requires the "patch" capability. Data arguments have the same syntax as in `holdfast kv put`.
 
     \b
     Example:
       holdfast patch secret/data/myapp/db @request.json
     """
     if not data:
-        raise LocalError("no data was given. Write key=value, key=@file, key=- or @file.json.", field="data")
-    given = app.data(data).members
-    with app.client() as client, _pointing_to_kv(app, client, path, "patch"):
-        answer = client.logical.patch(path, given)
-    show_answer(app, answer, field, done="Changed.")
+        raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
+    parameters = app.data(data).members
+    with app.client() as client, _kv_path_hint(app, client, path, "patch"):
+        response = client.logical.patch(path, parameters)
+    show_answer(app, response, field, done="Changed.")
 
 
 @click.command("list", cls=Command, context_settings=SETTINGS)
@@ -92,19 +96,19 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
 @_data
 @pass_app
 def list_(app: App, path: str, data: tuple[str, ...]) -> None:
-    """List the names below any path.
+    """List the keys under an API path.
 
     \b
     Examples:
       holdfast list secret/metadata/myapp
       holdfast list secret/metadata/myapp limit=10 after=db
     """
-    given = app.data(data).members
-    with app.client() as client, _pointing_to_kv(app, client, path, "list"):
-        answer = client.logical.list(path, given)
-    keys = (answer.data or {}).get("keys")
+    parameters = app.data(data).members
+    with app.client() as client, _kv_path_hint(app, client, path, "list"):
+        response = client.logical.list(path, parameters)
+    keys = (response.data or {}).get("keys")
     if not isinstance(keys, list) or not keys:
-        raise NotFound("there are no names below this path.")
+        raise NotFound("no keys exist under this path.")
     names = sorted(str(key) for key in keys)
     app.show(names, lambda: table(["Keys"], [[name] for name in names]))
 
@@ -115,37 +119,35 @@ def list_(app: App, path: str, data: tuple[str, ...]) -> None:
 @field_option
 @pass_app
 def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
-    """Delete any path.
+    """Delete the data at an API path.
 
     \b
     Example:
       holdfast delete secret/data/myapp/db
     """
-    given = app.data(data).members
-    with app.client() as client, _pointing_to_kv(app, client, path, "delete"):
-        answer = client.logical.delete(path, given)
-    show_answer(app, answer, field, done="Deleted.")
+    parameters = app.data(data).members
+    with app.client() as client, _kv_path_hint(app, client, path, "delete"):
+        response = client.logical.delete(path, parameters)
+    show_answer(app, response, field, done="Deleted.")
 
 
 @contextmanager
-def _pointing_to_kv(app: App, client: Client, path: str, command: str) -> Iterator[None]:
-    """Says what to type when a path of `holdfast kv` is used as it is: there it lies below `data/` and others."""
+def _kv_path_hint(app: App, client: Client, path: str, command: str) -> Iterator[None]:
+    """Add a hint to NotFound when a KV version 2 path lacks its `data/` or `metadata/` segment."""
     try:
         yield
     except NotFound:
-        with_versions = path_of_api(app, client, path, listed=command == "list")
-        if with_versions is None:
+        resolved = path_of_api(app, client, path, listed=command == "list")
+        if resolved is None:
             raise
-        mount, lies_at = with_versions
+        mount, api_path = resolved
         raise NotFound(
-            f"secrets at {mount} have versions, and other paths: use `holdfast kv {command} {path}` or the path"
-            f" {lies_at}."
+            f"{mount} is a KV version 2 mount. Use `holdfast kv {command} {path}` or the API path {api_path}."
         ) from None
 
 
 def path_of_api(app: App, client: Client, path: str, *, listed: bool = False) -> tuple[str, str] | None:
-    """For a path as `holdfast kv` takes it, in a mount with versions: that mount, and the path by which the API and
-    policies know the secret. None for every other path."""
+    """Return the mount and the API path for a `holdfast kv` path on a KV version 2 mount, or else None."""
     try:
         with app.preparing(client) as reading:
             mount = reading.logical.read(f"sys/internal/ui/mounts/{path.strip('/')}").data or {}
@@ -153,16 +155,16 @@ def path_of_api(app: App, client: Client, path: str, *, listed: bool = False) ->
         return None
     mounted = str(mount.get("path", ""))
     below = f"{path.strip('/')}/".removeprefix(mounted)
-    if mount.get("type") != "kv" or mount["options"].get("version") == "1" or below.startswith(_OF_VERSIONS):
+    if mount.get("type") != "kv" or mount["options"].get("version") == "1" or below.startswith(_KV2_PREFIXES):
         return None
     return mounted, f"{mounted}{'metadata' if listed else 'data'}/{below}".rstrip("/")
 
 
-_OF_VERSIONS = ("config/", "data/", "delete/", "destroy/", "metadata/", "subkeys/", "undelete/")
+_KV2_PREFIXES = ("config/", "data/", "delete/", "destroy/", "metadata/", "subkeys/", "undelete/")
 
 
 def show_answer(app: App, answer: LogicalResponse, field: str, *, done: str = "") -> None:
-    """Show an engine's answer. done: what to say of one without data."""
+    """Print an engine's response. `done` is the message for a response without data."""
     if answer.auth:  # a login
         show_auth(app, answer, field)
         return

@@ -1,4 +1,4 @@
-"""The `holdfast` command: its parts, and what becomes of errors. Exit codes: 0 done, 1 local error, 2 remote error."""
+"""The `holdfast` entry point. Exit codes: 0 success, 1 local error, 2 remote error."""
 
 from __future__ import annotations
 
@@ -52,15 +52,16 @@ COMMANDS = {
     "unwrap": f"{_HERE}.unwrap:unwrap",
     "write": f"{_HERE}.logical:write",
 }
-"""Where each command is. A module is imported when its command is given."""
+"""The import path of each command. A module is imported only when its command runs."""
 
 
 @click.group(cls=Group, name=PROGRAM, context_settings=SETTINGS)
 @click.version_option(holdfast.__version__, "-v", "--version", message="Holdfast v%(version)s")
 def cli() -> None:
-    """Holdfast keeps secrets in a cluster.
+    """Holdfast is a clustered secret store.
 
-    Settings come from HOLDFAST_ADDR, HOLDFAST_TOKEN, HOLDFAST_CACERT and others, each falling back to its VAULT_ twin.
+    Settings are read from HOLDFAST_ADDR, HOLDFAST_TOKEN, HOLDFAST_CACERT and other environment variables. Each falls
+    back to the VAULT_ variable of the same name.
 
     \b
     Examples:
@@ -72,7 +73,7 @@ def cli() -> None:
 
 @click.command(cls=Command, context_settings=SETTINGS)
 def version() -> None:
-    """Show this command's version.
+    """Print the Holdfast version.
 
     \b
     Example:
@@ -83,7 +84,7 @@ def version() -> None:
         click.echo(f"Warning: {wrong}", err=True)
 
 
-def _on_request(context: click.Context, parameter: click.Parameter, value: bool) -> None:  # noqa: FBT001
+def _configure_completion(context: click.Context, parameter: click.Parameter, value: bool) -> None:  # noqa: FBT001
     if value and not context.resilient_parsing:
         from holdfast.client.cli.completion.commands import set_up
 
@@ -94,17 +95,19 @@ def _on_request(context: click.Context, parameter: click.Parameter, value: bool)
 cli.add_command(version)
 cli.add_later(COMMANDS)
 cli.params += [
-    click.Option([flag], is_flag=True, is_eager=True, expose_value=False, callback=_on_request, help=text)
+    click.Option([flag], is_flag=True, is_eager=True, expose_value=False, callback=_configure_completion, help=text)
     for flag, text in (
-        ("--autocomplete-install", "Have bash, zsh and fish complete this command."),
-        ("--autocomplete-uninstall", "Take that back."),
+        ("--autocomplete-install", "Install shell completion for bash, zsh and fish."),
+        ("--autocomplete-uninstall", "Uninstall shell completion."),
     )
 ]
 
 
 def run(arguments: Sequence[str], app: App) -> int:
-    """Carry out one command line; its exit code, or the negative number of a signal to end by. Errors go to standard
-    error."""
+    """Run one command line, printing any error to standard error.
+
+    Return the exit code, or the negated number of the signal to terminate with.
+    """
     try:
         result = cli.main(
             normalize(arguments, Vocabulary.of_line(cli, arguments)),
@@ -134,8 +137,8 @@ def _format(app: App) -> Format:
         return Format.TABLE
 
 
-def _asked_by_shell(app: App) -> bool:
-    """Answer the script of a shell that completes a line, if it is one that asks. Returns whether it was."""
+def _handle_completion(app: App) -> bool:
+    """Handle a shell completion request. Return whether this invocation was one."""
     if not app.environment.get(VARIABLE):
         return False
     from holdfast.client.cli.completion.commands import answer_shell
@@ -144,34 +147,36 @@ def _asked_by_shell(app: App) -> bool:
 
 
 def main() -> None:
-    """The entry point of the console script."""
-    gc.set_threshold(100_000)  # importing makes many objects, and none of them to be collected
+    """Run the `holdfast` console script."""
+    gc.set_threshold(100_000)  # imports create many objects, none of them garbage
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
-        if getattr(sys, name) is None:  # closed, as some schedulers do: a connection would take its place
+        if getattr(sys, name) is None:  # closed by a scheduler: a socket would reuse the descriptor
             setattr(sys, name, open(os.devnull, mode))  # noqa: SIM115
     try:
         app = App()
-        code = 0 if _asked_by_shell(app) else run(sys.argv[1:], app)
+        code = 0 if _handle_completion(app) else run(sys.argv[1:], app)
         sys.stdout.flush()
     except BrokenPipeError:
-        # The reader of our output went away, as `| head` does. Python would complain at exit about the rest.
+        # The reader closed the pipe, as `| head` does. Keep Python from reporting the unflushed output at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = EXIT_LOCAL
     with contextlib.suppress(OSError):
         sys.stderr.flush()
     if code < 0:
-        _end_by(signal.Signals(-code))
-    # What Python and gRPC would tidy up goes with the process, and takes them a tenth of a command's time.
+        _terminate_with(signal.Signals(-code))
+    # Skip the cleanup of Python and gRPC, which is unnecessary and takes a tenth of a command's run time.
     os._exit(code if code >= 0 else 128 - code)
 
 
-def _end_by(number: signal.Signals) -> None:
-    """End as a program that does not handle the signal. Only then does a shell end a loop at Ctrl-C, and undo what was
-    done to its terminal. Returns where signals end nothing, as in a container's first process."""
+def _terminate_with(number: signal.Signals) -> None:
+    """Terminate by the signal's default action, so that a shell ends a loop on Ctrl-C and restores its terminal.
+
+    Returns if the signal has no effect, as in a container's PID 1.
+    """
     import resource
 
     resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
-    with contextlib.suppress(OSError):  # SIGKILL has no other handler
+    with contextlib.suppress(OSError):  # SIGKILL's handler cannot be set
         signal.signal(number, signal.SIG_DFL)
     signal.raise_signal(number)
 

@@ -1,4 +1,4 @@
-"""The settings of mounts as flags, for `secrets` and `auth`: enabling with them, tuning them, listing them."""
+"""Mount flags and tables that `holdfast secrets` and `holdfast auth` share."""
 
 from __future__ import annotations
 
@@ -11,37 +11,52 @@ from holdfast.client.cli.output import table
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_SHOWN = "Shown as it is in the audit log; may be repeated."
+_NON_HMAC_HELP = "Key whose value is not HMAC'd in the audit log. Can be repeated."
 
 _SETTINGS = (
-    click.option("--default-lease-ttl", default=None, metavar="DURATION", help='How long leases live; "system".'),
-    click.option("--max-lease-ttl", default=None, metavar="DURATION", help='How long they may live; "system".'),
-    click.option("--listing-visibility", default=None, type=click.Choice(["unauth", "hidden"]), help="Who may see it."),
-    click.option("--audit-non-hmac-request-keys", multiple=True, metavar="NAME", help=_SHOWN),
-    click.option("--audit-non-hmac-response-keys", multiple=True, metavar="NAME", help=_SHOWN),
+    click.option(
+        "--default-lease-ttl",
+        default=None,
+        metavar="DURATION",
+        help='Default lease TTL, or "system" for the cluster\'s default.',
+    ),
+    click.option(
+        "--max-lease-ttl",
+        default=None,
+        metavar="DURATION",
+        help='Maximum lease TTL, or "system" for the cluster\'s maximum.',
+    ),
+    click.option(
+        "--listing-visibility",
+        default=None,
+        type=click.Choice(["unauth", "hidden"]),
+        help="Whether unauthenticated clients can list the mount.",
+    ),
+    click.option("--audit-non-hmac-request-keys", multiple=True, metavar="NAME", help=_NON_HMAC_HELP),
+    click.option("--audit-non-hmac-response-keys", multiple=True, metavar="NAME", help=_NON_HMAC_HELP),
 )
 
 token_type_option = click.option(
     "--token-type",
     default=None,
     type=click.Choice(["default-service", "default-batch", "service", "batch"]),
-    help="Which tokens logins give.",
+    help="Type of token that logins issue.",
 )
 
 local_option = click.option(
-    "--local", is_flag=True, help="Each cluster that replicates has records of its own there, which stay in it."
+    "--local", is_flag=True, help="Do not replicate the mount's data; each cluster keeps its own."
 )
 
 
 def mount_settings(command: F) -> F:
-    """The flags that set how a mount is tuned."""
+    """Add the flags for a mount's tunable settings."""
     for option in reversed(_SETTINGS):
         command = option(command)
     return command
 
 
 def given_settings(flags: Mapping[str, Any]) -> dict[str, Any]:
-    """The members of a request for the flags that were given."""
+    """Return the request parameters for the flags that were set."""
     return {
         name: list(value) if isinstance(value, tuple) else value
         for name, value in flags.items()
@@ -50,7 +65,7 @@ def given_settings(flags: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def mount_table(mounts: Mapping[str, Any], *, detailed: bool) -> str:
-    """Mounts as a table; detailed: with how each is tuned."""
+    """Format mounts as a table. `detailed` adds their settings."""
     headings = ["Path", "Type", "Accessor", "Description"]
     rows = []
     for path, mount in sorted(mounts.items()):

@@ -1,4 +1,4 @@
-"""`holdfast namespace`: parts of the cluster with mounts, policies and tokens of their own."""
+"""`holdfast namespace`: manages namespaces, which have their own mounts, policies and tokens."""
 
 from __future__ import annotations
 
@@ -14,14 +14,16 @@ from holdfast.client.local_errors import LocalError
 
 _BASE = "sys/namespaces"
 
-_notes_option = click.option(
-    "--custom-metadata", multiple=True, metavar="KEY=VALUE", help="A note for people; may be repeated."
+_metadata_option = click.option(
+    "--custom-metadata", multiple=True, metavar="KEY=VALUE", help="Custom metadata to set. Can be repeated."
 )
 
 
 @click.group("namespace", cls=Group, context_settings=SETTINGS)
 def namespace() -> None:
-    """Make, list, lock and delete namespaces: those in the one that -namespace names, else those in the root.
+    """Create, list, lock and delete namespaces.
+
+    Paths are relative to -namespace, or to the root namespace by default.
 
     \b
     Examples:
@@ -33,26 +35,28 @@ def namespace() -> None:
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.namespaces)
-@_notes_option
+@_metadata_option
 @pass_app
 def create(app: App, path: str, custom_metadata: tuple[str, ...]) -> None:
-    """Make a namespace. It has no mounts, policies and tokens yet.
+    """Create a namespace.
+
+    It starts with no mounts, policies or tokens.
 
     \b
     Examples:
       holdfast namespace create team
       holdfast namespace create -custom-metadata=owner=web team/web
     """
-    notes = _notes(custom_metadata)
-    _show(app, app.write(_path(path), {"custom_metadata": notes} if notes else None))
+    metadata = _parse_metadata(custom_metadata)
+    _show(app, app.write(_path(path), {"custom_metadata": metadata} if metadata else None))
 
 
 @namespace.command("list", cls=Command, context_settings=SETTINGS)
-@click.option("--recursive", is_flag=True, help="With those below them.")
-@click.option("--detailed", is_flag=True, help="With what is known of each.")
+@click.option("--recursive", is_flag=True, help="Include nested namespaces at every depth.")
+@click.option("--detailed", is_flag=True, help="Also show each namespace's ID and lock state.")
 @pass_app
 def list_(app: App, recursive: bool, detailed: bool) -> None:  # noqa: FBT001
-    """List the namespaces.
+    """List the child namespaces.
 
     \b
     Examples:
@@ -60,19 +64,19 @@ def list_(app: App, recursive: bool, detailed: bool) -> None:  # noqa: FBT001
       holdfast namespace list -namespace=team -recursive
     """
     with app.client() as client:
-        found: dict[str, Any] = client.logical.list(_BASE, {"recursive": True} if recursive else None).data or {}
+        data: dict[str, Any] = client.logical.list(_BASE, {"recursive": True} if recursive else None).data or {}
     if not detailed:
-        app.show(found["keys"], lambda: "\n".join(["Keys", "----", *found["keys"]]))
+        app.show(data["keys"], lambda: "\n".join(["Keys", "----", *data["keys"]]))
         return
-    rows = [[path, known["id"], "yes" if known["locked"] else ""] for path, known in found["key_info"].items()]
-    app.show(found["key_info"], lambda: table(["Path", "ID", "Locked"], rows))
+    rows = [[path, info["id"], "yes" if info["locked"] else ""] for path, info in data["key_info"].items()]
+    app.show(data["key_info"], lambda: table(["Path", "ID", "Locked"], rows))
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.namespaces)
 @pass_app
 def lookup(app: App, path: str) -> None:
-    """Show what is known of a namespace.
+    """Show a namespace's details.
 
     \b
     Example:
@@ -83,19 +87,21 @@ def lookup(app: App, path: str) -> None:
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.namespaces)
-@_notes_option
-@click.option("--remove-custom-metadata", multiple=True, metavar="KEY", help="A note to take away; may be repeated.")
+@_metadata_option
+@click.option(
+    "--remove-custom-metadata", multiple=True, metavar="KEY", help="Custom metadata key to remove. Can be repeated."
+)
 @pass_app
 def patch(app: App, path: str, custom_metadata: tuple[str, ...], remove_custom_metadata: tuple[str, ...]) -> None:
-    """Change what is noted about a namespace; other notes stay.
+    """Update some keys of a namespace's custom metadata.
 
     \b
     Example:
       holdfast namespace patch -custom-metadata=owner=web -remove-custom-metadata=cost team
     """
-    changes: dict[str, str | None] = {**_notes(custom_metadata), **dict.fromkeys(remove_custom_metadata)}
+    changes: dict[str, str | None] = {**_parse_metadata(custom_metadata), **dict.fromkeys(remove_custom_metadata)}
     if not changes:
-        raise LocalError("say what to change: -custom-metadata or -remove-custom-metadata.", field="-custom-metadata")
+        raise LocalError("specify a change with -custom-metadata or -remove-custom-metadata.", field="-custom-metadata")
     with app.client() as client:
         _show(app, client.logical.patch(_path(path), {"custom_metadata": changes}).data)
 
@@ -105,13 +111,15 @@ def patch(app: App, path: str, custom_metadata: tuple[str, ...], remove_custom_m
 @yes_option
 @pass_app
 def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
-    """Delete a namespace and destroy everything in it. Those in it have to be deleted first.
+    """Delete a namespace and destroy all its data.
+
+    Its child namespaces must be deleted first.
 
     \b
     Example:
       holdfast namespace delete team/web
     """
-    app.confirm(f"Everything in the namespace {path.strip('/')}/ will be destroyed for good.", yes=yes)
+    app.confirm(f"This permanently destroys everything in the namespace {path.strip('/')}/.", yes=yes)
     app.delete(_path(path))
     app.say("Deleted.")
 
@@ -121,21 +129,26 @@ def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
 @unasked_option
 @pass_app
 def lock(app: App, path: str) -> None:
-    """Lock a namespace: it and those in it serve nothing until it is unlocked. Shows the key that unlocks it, once.
+    """Lock a namespace and its descendants.
+
+    They serve no requests until they are unlocked. The unlock key is shown only once.
 
     \b
     Examples:
       holdfast namespace lock team
       holdfast namespace lock -namespace=team -yes
     """
-    answer = app.write(_lock_path("lock", path))
-    app.show(answer, lambda: pairs(answer))
+    data = app.write(_lock_path("lock", path))
+    app.show(data, lambda: pairs(data))
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", default="", shell_complete=completers.namespaces)
 @click.option(
-    "--unlock-key", default="", metavar="KEY", help="What locking showed, or - to be asked; a root token needs none."
+    "--unlock-key",
+    default="",
+    metavar="KEY",
+    help="Key returned by `lock`, or - to be prompted. Not needed with a root token.",
 )
 @pass_app
 def unlock(app: App, path: str, unlock_key: str) -> None:
@@ -154,7 +167,7 @@ def unlock(app: App, path: str, unlock_key: str) -> None:
 def _path(path: str) -> str:
     name = path.strip("/")
     if not name:
-        raise LocalError("name a namespace.", field="path")
+        raise LocalError("a namespace path is required.", field="path")
     return f"{_BASE}/{name}"
 
 
@@ -162,7 +175,7 @@ def _lock_path(verb: str, path: str) -> str:
     return f"{_BASE}/api-lock/{verb}/{path.strip('/')}".rstrip("/")
 
 
-def _notes(pairs_: tuple[str, ...]) -> dict[str, str]:
+def _parse_metadata(pairs_: tuple[str, ...]) -> dict[str, str]:
     return named_values(pairs_, "-custom-metadata=key=value", field="-custom-metadata")
 
 

@@ -1,4 +1,4 @@
-"""`holdfast network-rule`: from which addresses the paths of a namespace may be used."""
+"""`holdfast network-rule`: restricts the paths of a namespace to client networks."""
 
 from __future__ import annotations
 
@@ -14,12 +14,14 @@ from holdfast.proto.errors import HoldfastError
 
 _RULES = "sys/network-rules"
 
-_force = click.option("--force", is_flag=True, help="Do it although it locks out the address that you ask from.")
+_force = click.option("--force", is_flag=True, help="Proceed even if the change locks out your own address.")
 
 
 @click.group("network-rule", cls=Group, context_settings=SETTINGS)
 def network_rule() -> None:
-    """Say which networks may use which paths; see first what that would refuse; open access when it cut everybody off.
+    """Restrict paths to client networks (CIDR rules).
+
+    Rules can be staged to preview what they would deny. `break-glass` suspends them after a lockout.
 
     \b
     Examples:
@@ -32,7 +34,7 @@ def network_rule() -> None:
 @network_rule.command("list", cls=Command, context_settings=SETTINGS)
 @pass_app
 def list_(app: App) -> None:
-    """List the rules, and whether access is open (break-glass).
+    """List the network rules and the break-glass status.
 
     \b
     Example:
@@ -41,12 +43,17 @@ def list_(app: App) -> None:
     data = app.read(_RULES)
     rules: Mapping[str, Any] = data.get("rules", {})
     rows = [
-        [name, rule["path"] or "(everything)", _texts(rule["enforced_cidrs"]), _texts(rule["staged_cidrs"])]
+        [
+            name,
+            rule["path"] or "(everything)",
+            _format_cidrs(rule["enforced_cidrs"]),
+            _format_cidrs(rule["staged_cidrs"]),
+        ]
         for name, rule in rules.items()
     ]
     text = table(["Name", "Path", "Enforced", "Staged"], rows) if rows else "There are no network rules."
     if opened := data.get("break_glass"):
-        text += f"\n\nACCESS IS OPEN until {opened['until']}, whatever the rules say: {opened['reason']}"
+        text += f"\n\nACCESS IS OPEN until {opened['until']}, regardless of the rules: {opened['reason']}"
     app.show(data, lambda: text)
 
 
@@ -54,7 +61,7 @@ def list_(app: App) -> None:
 @click.argument("name")
 @pass_app
 def read(app: App, name: str) -> None:
-    """Show a rule.
+    """Show a network rule.
 
     \b
     Example:
@@ -66,10 +73,17 @@ def read(app: App, name: str) -> None:
 
 @network_rule.command(cls=Command, context_settings=SETTINGS)
 @click.argument("name")
-@click.option("--cidr", "cidrs", multiple=True, required=True, metavar="NETWORK", help="Let it in; may be repeated.")
-@click.option("--path", default="", metavar="PATH", help="What the rule is of.  [default: everything]")
-@click.option("--enforce", is_flag=True, help="Refuse at once, instead of reporting what would be refused.")
-@click.option("--description", default="", metavar="TEXT", help="For people.")
+@click.option(
+    "--cidr",
+    "cidrs",
+    multiple=True,
+    required=True,
+    metavar="NETWORK",
+    help="Network to allow, in CIDR notation. Can be repeated.",
+)
+@click.option("--path", default="", metavar="PATH", help="Path that the rule protects.  [default: all paths]")
+@click.option("--enforce", is_flag=True, help="Enforce the rule immediately instead of staging it.")
+@click.option("--description", default="", metavar="TEXT", help="Human-readable description of the rule.")
 @_force
 @pass_app
 def write(
@@ -81,7 +95,9 @@ def write(
     description: str,
     force: bool,  # noqa: FBT001
 ) -> None:
-    """Make or change a rule: staged, so that it refuses nothing and `report` shows what it would, or with -enforce.
+    """Create or update a network rule.
+
+    Without -enforce the rule is staged: it denies nothing, and `report` shows what it would deny.
 
     \b
     Examples:
@@ -91,7 +107,7 @@ def write(
     mode = "enforced" if enforce else "staged"
     members = {"path": path, "cidrs": list(cidrs), "mode": mode, "description": description, "force": force}
     app.write(f"{_RULES}/rule/{name}", members)
-    state = "enforced." if enforce else "staged: `holdfast network-rule report` shows what it would refuse."
+    state = "enforced." if enforce else "staged: `holdfast network-rule report` shows what it would deny."
     app.say(f"The rule {name} is {state}")
 
 
@@ -100,7 +116,7 @@ def write(
 @_force
 @pass_app
 def promote(app: App, name: str, force: bool) -> None:  # noqa: FBT001
-    """Enforce what is staged in a rule.
+    """Enforce a rule's staged networks.
 
     \b
     Example:
@@ -116,7 +132,7 @@ def promote(app: App, name: str, force: bool) -> None:  # noqa: FBT001
 @unasked_option
 @pass_app
 def remove(app: App, name: str, force: bool) -> None:  # noqa: FBT001
-    """Remove a rule.
+    """Remove a network rule.
 
     \b
     Example:
@@ -129,9 +145,9 @@ def remove(app: App, name: str, force: bool) -> None:  # noqa: FBT001
 @network_rule.command(cls=Command, context_settings=SETTINGS)
 @pass_app
 def report(app: App) -> int:
-    """Show what the rules refused, or would have were they enforced: asked of every node that an address was given of.
+    """Show the requests that rules denied or would deny.
 
-    Exit code 2 when a node did not answer.
+    Queries every node in -address. The exit code is 2 if a node did not respond.
 
     \b
     Example:
@@ -151,33 +167,45 @@ def report(app: App) -> int:
 
 
 @network_rule.command("break-glass", cls=Command, context_settings=SETTINGS)
-@click.option("--reason", required=True, metavar="TEXT", help="Why; it stands in the audit log in the clear.")
-@click.option("--duration", default="1h", show_default=True, metavar="DURATION", help="For how long, at most 24h.")
+@click.option(
+    "--reason", required=True, metavar="TEXT", help="Reason for suspending the rules; logged unhashed in the audit log."
+)
+@click.option(
+    "--duration",
+    default="1h",
+    show_default=True,
+    metavar="DURATION",
+    help="How long to suspend the rules; at most 24h.",
+)
 @unasked_option
 @pass_app
 def break_glass(app: App, reason: str, duration: str) -> None:
-    """Let every address in for a while, whatever the rules say. It works from any address, and takes a root token that
-    share holders made in the last 15 minutes with `holdfast operator generate-root`.
+    """Suspend all network rules temporarily.
+
+    Works from any address. Requires a root token generated in the last 15 minutes with `holdfast operator
+    generate-root`.
 
     \b
     Example:
       HOLDFAST_TOKEN=... holdfast network-rule break-glass -duration=30m -reason="rule app cut us off"
     """
     data = app.write(f"{_RULES}/break-glass", {"reason": reason, "duration": duration})
-    app.show(data, lambda: f"Access is open until {data.get('until')}. `holdfast network-rule close` ends it before.")
+    app.show(
+        data, lambda: f"Access is open until {data.get('until')}. To end it earlier, run `holdfast network-rule close`."
+    )
 
 
 @network_rule.command(cls=Command, context_settings=SETTINGS)
 @pass_app
 def close(app: App) -> None:
-    """End the time for which access was opened: the rules hold again.
+    """End break-glass access and enforce the rules again.
 
     \b
     Example:
       holdfast network-rule close
     """
     app.delete(f"{_RULES}/break-glass")
-    app.say("The rules hold again.")
+    app.say("The rules are enforced again.")
 
 
 def _report_lines(reports: Iterable[Mapping[str, Any]], failed: Mapping[str, str]) -> Iterable[str]:
@@ -193,7 +221,7 @@ def _report_lines(reports: Iterable[Mapping[str, Any]], failed: Mapping[str, str
         for report in reports
         for entry in report["rules"]
     ]
-    yield table(["Node", "Rule", "Mode", "Requests", "Last", "From"], rows) if rows else "Nothing was refused."
+    yield table(["Node", "Rule", "Mode", "Requests", "Last", "From"], rows) if rows else "No requests were denied."
     for address, message in failed.items():
         yield f"{address}: {message}"
 
@@ -203,5 +231,5 @@ def _networks(counts: Mapping[str, int], others: int) -> str:
     return f"{text}, others ({others})" if others else text
 
 
-def _texts(networks: Iterable[str] | None) -> str:
+def _format_cidrs(networks: Iterable[str] | None) -> str:
     return "-" if networks is None else ", ".join(networks)

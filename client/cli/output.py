@@ -1,4 +1,4 @@
-"""How answers are shown: tables for people, JSON and YAML for programs. Pure: data in, text out."""
+"""Output formatting: tables, JSON and YAML. Does no I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _COLUMN_GAP = "    "
 
 
 class Format(enum.StrEnum):
-    """What `-format` accepts."""
+    """The values of `-format`."""
 
     TABLE = "table"
     JSON = "json"
@@ -20,12 +20,12 @@ class Format(enum.StrEnum):
 
 
 def to_json(value: object) -> str:
-    """Stable JSON: the order of the data, two spaces, Unicode as it is."""
+    """Serialize as JSON, preserving key order, with two-space indentation and unescaped Unicode."""
     return json_codec.dumps(value, indent=2)
 
 
 def to_yaml(value: object) -> str:
-    """YAML in the order of the data, without a final newline."""
+    """Serialize as YAML, preserving key order, without a final newline."""
     from holdfast.client.cli.yaml_text import dump
 
     text = dump(value)
@@ -33,7 +33,7 @@ def to_yaml(value: object) -> str:
 
 
 def table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
-    """Left-aligned columns under headings underlined with dashes."""
+    """Format rows as left-aligned columns under underlined headings."""
     cells = [list(headings), ["-" * len(heading) for heading in headings]]
     cells += [[plain(cell) for cell in row] for row in rows]
     widths = [max(len(row[column].split("\n")[0]) for row in cells) for column in range(len(headings))]
@@ -44,19 +44,21 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
 
 
 def pairs(members: Mapping[str, object], headings: tuple[str, str] = ("Key", "Value")) -> str:
-    """A table of two columns."""
+    """Format a mapping as a two-column table."""
     return table(headings, list(members.items()))
 
 
 def section(title: str, width: int) -> str:
-    """A title between rules, centred over `width` columns, as `===== Data =====`."""
+    """Format a section title centred over `width` columns, such as `===== Data =====`."""
     rule = "=" * max(2, (width - len(title) - 2) // 2)
     return f"{rule} {title} {rule}"
 
 
 def plain(value: object) -> str:
-    """One cell. Control characters other than line ends and tabs are made visible, so that stored data cannot act on
-    the terminal."""
+    """Format one table cell.
+
+    Control characters other than newline and tab are escaped, so that stored data cannot control the terminal.
+    """
     if value is None:
         text = "n/a"
     elif isinstance(value, bool):
@@ -71,10 +73,10 @@ def plain(value: object) -> str:
 
 
 def timestamp(moment: datetime | None) -> str | None:
-    """RFC 3339 in UTC with a Z."""
+    """Format a time as RFC 3339 in UTC, with a Z suffix."""
     return None if moment is None else moment.astimezone(UTC).isoformat().replace("+00:00", "Z")
 
 
 def raw(value: object) -> str:
-    """A field's bare value: text as it is, everything else as JSON."""
+    """Format a raw field value: strings unchanged, everything else as JSON."""
     return value if isinstance(value, str) else json_codec.dumps(value, spaced=True)

@@ -1,4 +1,4 @@
-"""`holdfast path-help`: what a path is and takes, as its engine declares it."""
+"""`holdfast path-help`: prints the help that an engine declares for a path."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.client.cli.completion import completers
 @click.argument("path", shell_complete=completers.any_path)
 @pass_app
 def path_help(app: App, path: str) -> None:
-    """Show help for a path, or for a mount and the paths that it has.
+    """Show help for an API path or a mount.
 
     \b
     Examples:
@@ -20,5 +20,5 @@ def path_help(app: App, path: str) -> None:
       holdfast path-help secret/data/myapp/db
       holdfast path-help sys/mounts/secret
     """
-    found = app.read(f"sys/internal/help/{path.strip('/')}")
-    app.show(found, lambda: str(found["help"]))
+    data = app.read(f"sys/internal/help/{path.strip('/')}")
+    app.show(data, lambda: str(data["help"]))

@@ -1,4 +1,4 @@
-"""`holdfast plugin`: which engines, auth methods and audit devices a node has."""
+"""`holdfast plugin`: lists a node's secrets engines, auth methods and audit devices."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ _KINDS = ("secret", "auth", "audit")
 
 @click.group("plugin", cls=Group, context_settings=SETTINGS)
 def plugin() -> None:
-    """Show the plug-ins of a node. They are named in its configuration, `plugins:`.
+    """List and inspect a node's plug-ins.
+
+    Plug-ins are configured under `plugins:` in node.yaml.
 
     \b
     Examples:
@@ -26,18 +28,18 @@ def plugin() -> None:
 
 @plugin.command("list", cls=Command, context_settings=SETTINGS)
 @click.argument("kind", required=False, type=click.Choice(_KINDS))
-@click.option("--detailed", is_flag=True, help="Show also where each comes from.")
+@click.option("--detailed", is_flag=True, help="Also show where each plug-in was loaded from.")
 @pass_app
 def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
-    """List the plug-ins of the node that answers.
+    """List the plug-ins of the responding node.
 
     \b
     Examples:
       holdfast plugin list
       holdfast plugin list -detailed secret
     """
-    listed: list[Mapping[str, Any]] = app.read("sys/plugins/catalog")["detailed"]
-    shown = [entry for entry in listed if kind in (None, entry["type"])]
+    catalog: list[Mapping[str, Any]] = app.read("sys/plugins/catalog")["detailed"]
+    selected = [entry for entry in catalog if kind in (None, entry["type"])]
     headings = ["Name", "Type", "Version", *(["Builtin", "Origin"] if detailed else [])]
     rows = [
         [
@@ -46,9 +48,9 @@ def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
             entry["version"],
             *([entry["builtin"], entry["origin"]] if detailed else []),
         ]
-        for entry in shown
+        for entry in selected
     ]
-    app.show(shown, lambda: table(headings, rows))
+    app.show(selected, lambda: table(headings, rows))
 
 
 @plugin.command(cls=Command, context_settings=SETTINGS)
@@ -57,14 +59,14 @@ def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
 @field_option
 @pass_app
 def info(app: App, kind: str, name: str, field: str) -> None:
-    """Show what is known of a plug-in.
+    """Show a plug-in's details.
 
     \b
     Example:
       holdfast plugin info secret kv
     """
-    found = app.read(f"sys/plugins/catalog/{kind}/{name}")
+    details = app.read(f"sys/plugins/catalog/{kind}/{name}")
     if field:
-        app.show_field(found, field)
+        app.show_field(details, field)
     else:
-        app.show(found, lambda: pairs(found))
+        app.show(details, lambda: pairs(details))

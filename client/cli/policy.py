@@ -1,4 +1,4 @@
-"""`holdfast policy`: who may do what, and why somebody may not."""
+"""`holdfast policy`: manages ACL policies and explains denials."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from holdfast.client.policy_format import NotHcl, format_policy
 
 @click.group("policy", cls=Group, context_settings=SETTINGS)
 def policy() -> None:
-    """Read and write policies, and ask why a request was refused.
+    """Manage ACL policies and explain denied requests.
 
     \b
     Examples:
@@ -55,8 +55,8 @@ def read(app: App, name: str) -> None:
     Example:
       holdfast policy read default
     """
-    found = app.read(f"sys/policies/acl/{name.lower()}")
-    app.show(found, lambda: str(found["policy"]).rstrip("\n"))
+    data = app.read(f"sys/policies/acl/{name.lower()}")
+    app.show(data, lambda: str(data["policy"]).rstrip("\n"))
 
 
 @policy.command(cls=Command, context_settings=SETTINGS)
@@ -64,7 +64,9 @@ def read(app: App, name: str) -> None:
 @click.argument("file", type=click.Path(dir_okay=False, allow_dash=True))
 @pass_app
 def write(app: App, name: str, file: str) -> None:
-    """Write a policy from a file, HCL or JSON; `-` reads it from standard input.
+    """Create or update a policy from a file.
+
+    FILE is HCL or JSON; `-` reads standard input.
 
     \b
     Examples:
@@ -73,16 +75,17 @@ def write(app: App, name: str, file: str) -> None:
     """
     text = _read(file)
     app.write(f"sys/policies/acl/{name.lower()}", {"policy": text})
-    app.say(f"The policy {name.lower()} is written, and counts from now on.")
+    app.say(f"The policy {name.lower()} is written and takes effect immediately.")
 
 
 @policy.command(cls=Command, context_settings=SETTINGS)
 @click.argument("file", type=click.Path(dir_okay=False, allow_dash=True))
 @pass_app
 def fmt(app: App, file: str) -> None:
-    """Put a policy's file into its canonical form; `-` reads standard input and prints. Asks no server.
+    """Format a policy file in the canonical style.
 
-    The text means what it meant, and every comment stays.
+    With `-`, reads standard input and prints the result. The policy's meaning and comments are preserved. Does not
+    contact a server.
 
     \b
     Examples:
@@ -93,16 +96,16 @@ def fmt(app: App, file: str) -> None:
     try:
         formatted = format_policy(text)
     except NotHcl as error:
-        raise LocalError(f"{file} is not formatted: {error}.", field="file") from None
+        raise LocalError(f"cannot format {file}: {error}.", field="file") from None
     if file == "-":
         click.echo(formatted, nl=False)
     elif formatted == text:
-        app.say(f"{file} is in its canonical form already.")
+        app.say(f"{file} is already formatted.")
     else:
         try:
             _replace(Path(file), formatted)
         except OSError as error:
-            raise LocalError(f"{file} cannot be written: {error.strerror}.", field="file") from None
+            raise LocalError(f"cannot write {file}: {error.strerror}.", field="file") from None
         app.say(f"Formatted {file}.")
 
 
@@ -111,7 +114,9 @@ def fmt(app: App, file: str) -> None:
 @unasked_option
 @pass_app
 def delete(app: App, name: str) -> None:
-    """Delete a policy. Tokens that have it lose what it gave, at once.
+    """Delete a policy.
+
+    Tokens that have the policy lose its capabilities immediately.
 
     \b
     Example:
@@ -123,11 +128,19 @@ def delete(app: App, name: str) -> None:
 
 @policy.command("why-denied", cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.any_path)
-@click.option("--operation", default="read", help="create, read, update, patch, delete or list.  [default: read]")
-@click.option("--accessor", default="", metavar="ACCESSOR", help="Names the token that was refused.")
-@click.option("--policies", multiple=True, metavar="NAME,...", help="Ask about these, not a token's; may be repeated.")
-@click.option("--parameters", multiple=True, metavar="NAME=VALUE,...", help="What the request has; may be repeated.")
-@click.option("--wrap-ttl", default="", metavar="DURATION", help="The wrapping TTL that the request asks for.")
+@click.option(
+    "--operation",
+    default="read",
+    help="Operation to check: create, read, update, patch, delete or list.  [default: read]",
+)
+@click.option("--accessor", default="", metavar="ACCESSOR", help="Accessor of the token that was denied.")
+@click.option(
+    "--policies", multiple=True, metavar="NAME,...", help="Check these policies instead of a token's. Can be repeated."
+)
+@click.option(
+    "--parameters", multiple=True, metavar="NAME=VALUE,...", help="Parameters of the request. Can be repeated."
+)
+@click.option("--wrap-ttl", default="", metavar="DURATION", help="Wrapping TTL of the request.")
 @pass_app
 def why_denied(
     app: App,
@@ -138,9 +151,10 @@ def why_denied(
     parameters: tuple[str, ...],
     wrap_ttl: str,
 ) -> None:
-    """Show which rules decide on a request, and what is missing. Needs "sudo" on sys/why-denied.
+    """Explain why a request is allowed or denied.
 
-    The holder of a token finds its accessor by `holdfast read -field=accessor auth/token/lookup-self`.
+    Shows the deciding rules and what is missing. Requires "sudo" on sys/why-denied. A token's holder can find its
+    accessor with `holdfast read -field=accessor auth/token/lookup-self`.
 
     \b
     Examples:
@@ -148,26 +162,26 @@ def why_denied(
       holdfast policy why-denied -policies=web-app,default secret/data/myapp/db
     """
     if not accessor and not policies:
-        raise LocalError("say who was refused: -accessor=ACCESSOR, or -policies=NAME,...", field="-accessor")
-    with app.client() as client:
-        with_versions = path_of_api(app, client, path, listed=operation == "list")
-    if with_versions is not None:
-        mount, path = with_versions
-        app.caution(
-            f"secrets at {mount} have versions, so what is asked for, and what a policy has to name, is {path}."
+        raise LocalError(
+            "specify the token with -accessor=ACCESSOR, or the policies with -policies=NAME,...", field="-accessor"
         )
-    asked: dict[str, Any] = {
+    with app.client() as client:
+        resolved = path_of_api(app, client, path, listed=operation == "list")
+    if resolved is not None:
+        mount, path = resolved
+        app.caution(f"{mount} is a KV version 2 mount, so the API path that a policy must name is {path}.")
+    request: dict[str, Any] = {
         "path": path,
         "operation": operation,
         "accessor": accessor,
         "policies": ",".join(policies),
     }
     if parameters:
-        asked["parameters"] = dict(part.partition("=")[::2] for part in ",".join(parameters).split(","))
+        request["parameters"] = dict(part.partition("=")[::2] for part in ",".join(parameters).split(","))
     if wrap_ttl:
-        asked["wrap_ttl"] = wrap_ttl
-    answer = app.write("sys/why-denied", asked)
-    app.show(answer, lambda: _explained(answer))
+        request["wrap_ttl"] = wrap_ttl
+    explanation = app.write("sys/why-denied", request)
+    app.show(explanation, lambda: _format_explanation(explanation))
 
 
 def _read(file: str) -> str:
@@ -175,33 +189,33 @@ def _read(file: str) -> str:
         with click.open_file(file, "rb") as opened:
             content = opened.read(FILE_BYTES_MAX + 1)
     except OSError as error:
-        raise LocalError(f"{file} cannot be read: {error.strerror}.", field="file") from None
+        raise LocalError(f"cannot read {file}: {error.strerror}.", field="file") from None
     return without_mark(decode_text(content, "standard input" if file == "-" else str(Path(file))))
 
 
 def _replace(file: Path, text: str) -> None:
-    """Replace a file as a whole, so that nothing leaves half of it; a link stays one."""
+    """Replace a file's content atomically, preserving symlinks and the file mode."""
     target = file.resolve()
-    beside = target.with_name(f".{target.name}.{os.getpid()}.tmp")
+    temporary = target.with_name(f".{target.name}.{os.getpid()}.tmp")
     try:
-        beside.write_bytes(text.encode())
-        beside.chmod(target.stat().st_mode & 0o777)
-        beside.replace(target)
+        temporary.write_bytes(text.encode())
+        temporary.chmod(target.stat().st_mode & 0o777)
+        temporary.replace(target)
     finally:
-        beside.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
-def _explained(answer: Mapping[str, Any]) -> str:
-    sources = answer.get("policy_sources") or {}
-    policies = [f"{name} ({', '.join(sources[name])})" if name in sources else name for name in answer["policies"]]
+def _format_explanation(explanation: Mapping[str, Any]) -> str:
+    sources = explanation.get("policy_sources") or {}
+    policies = [f"{name} ({', '.join(sources[name])})" if name in sources else name for name in explanation["policies"]]
     lines = [
-        f"{answer['operation']} {answer['path']}: {'allowed' if answer['allowed'] else 'DENIED'}",
+        f"{explanation['operation']} {explanation['path']}: {'allowed' if explanation['allowed'] else 'DENIED'}",
         f"Policies:  {', '.join(policies)}",
-        f"Because:   {answer['detail']}",
+        f"Because:   {explanation['detail']}",
     ]
-    if missing := answer.get("missing_policies"):
-        lines.append(f"Missing:   no policy is called {' or '.join(missing)}: write it, or correct the name")
-    rules = [rule for rule in (answer.get("deciding_rule"), *(answer.get("other_rules") or [])) if rule]
+    if missing := explanation.get("missing_policies"):
+        lines.append(f"Missing:   no policy is named {' or '.join(missing)}: create it, or correct the name")
+    rules = [rule for rule in (explanation.get("deciding_rule"), *(explanation.get("other_rules") or [])) if rule]
     if rules:
         rows = [
             [
@@ -213,7 +227,7 @@ def _explained(answer: Mapping[str, Any]) -> str:
             for number, rule in enumerate(rules)
         ]
         lines += ["", table(["Rule", "Path", "Capabilities", "Policy:Line"], rows)]
-    if unfilled := answer.get("rules_not_filled"):
-        lines += ["", "Rules whose templates could not be filled for this token, and that match nothing:"]
+    if unfilled := explanation.get("rules_not_filled"):
+        lines += ["", "Templated rules that could not be resolved for this token, and so match nothing:"]
         lines += [f"  {rule['policy']}:{rule['line']}  {rule['path']}" for rule in unfilled]
     return "\n".join(lines)

@@ -1,4 +1,4 @@
-"""`holdfast print`: what the command would use."""
+"""`holdfast print`: prints the CLI's effective settings."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from holdfast.client.local_errors import LocalError
 
 @click.group("print", cls=Group, context_settings=SETTINGS)
 def print_() -> None:
-    """Print what the command would use.
+    """Print the CLI's current token.
 
     \b
     Example:
@@ -21,13 +21,15 @@ def print_() -> None:
 @print_.command(cls=Command, context_settings=SETTINGS)
 @pass_app
 def token(app: App) -> None:
-    """Print the token in use: of -token, HOLDFAST_TOKEN, VAULT_TOKEN or the token file. Asks no server.
+    """Print the token that the CLI would use.
+
+    It comes from -token, HOLDFAST_TOKEN, VAULT_TOKEN or the token file. Does not contact a server.
 
     \b
     Example:
       HOLDFAST_TOKEN=$(holdfast print token) ./deploy
     """
-    found = app.config().token
-    if not found:
-        raise LocalError("there is no token: run `holdfast login`, or set HOLDFAST_TOKEN.", field="token")
-    click.echo(found)
+    current = app.config().token
+    if not current:
+        raise LocalError("no token is set. Run `holdfast login`, or set HOLDFAST_TOKEN.", field="token")
+    click.echo(current)

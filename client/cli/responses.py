@@ -1,4 +1,4 @@
-"""Engines' answers as Vault's command shows them: what is kept under a lease, and what is kept wrapped."""
+"""Formats responses as the Vault CLI does, including leases and wrapping information."""
 
 from __future__ import annotations
 
@@ -22,58 +22,58 @@ _WRAPPING = {
 
 
 class AnswerWrapped(InPlaceOfAnswer):
-    """Whatever a command would have said, what it can say is the token that its answer is kept under."""
+    """Replaces a command's output with the wrapping token of its wrapped response."""
 
-    def __init__(self, answer: LogicalResponse) -> None:
-        super().__init__("the answer is kept wrapped")
-        self._answer = answer
+    def __init__(self, response: LogicalResponse) -> None:
+        super().__init__("the response is wrapped")
+        self._response = response
 
     def show(self, app: Screen, field: str) -> None:
-        """Show the wrapping token."""
-        info: Mapping[str, Any] = self._answer.wrap_info or {}
+        """Print the wrapping token."""
+        info: Mapping[str, Any] = self._response.wrap_info or {}
         rows = {name: info[source] for name, source in _WRAPPING.items() if info.get(source) not in (None, "")}
         if field:
             app.show_field(rows, field)
         else:
-            app.show(envelope(self._answer), lambda: pairs(rows))
+            app.show(envelope(self._response), lambda: pairs(rows))
 
 
 class RequestShown(InPlaceOfAnswer):
-    """The request was to be shown and not sent."""
+    """Replaces a command's output with its unsent request."""
 
     def __init__(self, text: str) -> None:
         super().__init__("the request was not sent")
         self._text = text
 
     def show(self, app: Screen, field: str) -> None:  # noqa: ARG002
-        """Show it, as it is whatever the format."""
+        """Print the request, regardless of `-format`."""
         click.echo(self._text)
 
 
-def envelope(answer: LogicalResponse | None, data: object = None) -> dict[str, Any]:
-    """An answer as Vault's JSON has it: the same members, whatever was asked. data: the answer's own unless given."""
-    found = answer or LogicalResponse(None)
-    shown = {
-        "request_id": found.request_id,
-        "lease_id": found.lease_id,
-        "lease_duration": found.lease_duration_s,
-        "renewable": found.renewable,
-        "data": found.data if data is None else data,
-        "warnings": list(found.warnings) or None,
+def envelope(response: LogicalResponse | None, data: object = None) -> dict[str, Any]:
+    """Return a response in Vault's JSON envelope. `data` overrides the response's own data."""
+    source = response or LogicalResponse(None)
+    body = {
+        "request_id": source.request_id,
+        "lease_id": source.lease_id,
+        "lease_duration": source.lease_duration_s,
+        "renewable": source.renewable,
+        "data": source.data if data is None else data,
+        "warnings": list(source.warnings) or None,
     }
-    if found.auth is not None:
-        shown["auth"] = found.auth
-    if found.wrap_info is not None:
-        shown["wrap_info"] = found.wrap_info
-    return shown
+    if source.auth is not None:
+        body["auth"] = source.auth
+    if source.wrap_info is not None:
+        body["wrap_info"] = source.wrap_info
+    return body
 
 
-def lease_rows(answer: LogicalResponse) -> dict[str, Any]:
-    """What a table says of a lease before the secret itself."""
-    if not answer.lease_id:
+def lease_rows(response: LogicalResponse) -> dict[str, Any]:
+    """Return the lease rows that precede a secret's data in a table."""
+    if not response.lease_id:
         return {}
     return {
-        "lease_id": answer.lease_id,
-        "lease_duration": f"{answer.lease_duration_s}s",
-        "lease_renewable": answer.renewable,
+        "lease_id": response.lease_id,
+        "lease_duration": f"{response.lease_duration_s}s",
+        "lease_renewable": response.renewable,
     }

@@ -1,4 +1,4 @@
-"""`holdfast run`: a program with secrets in its environment, where no file and no shell history has them."""
+"""`holdfast run`: passes secrets to a program in its environment, keeping them out of files and the shell history."""
 
 from __future__ import annotations
 
@@ -32,34 +32,37 @@ if TYPE_CHECKING:
     from holdfast.client.agent.secrets import Secrets
 
 SCHEME = "holdfast://"
-"""What a value in the environment begins with that stands for a secret: holdfast://secret/myapp/db#password."""
+"""The prefix of an environment value that refers to a secret: holdfast://secret/myapp/db#password."""
 
 STOP_S = 10.0
-"""How long a program has to end before it is killed and started anew."""
+"""How long a program has to exit before it is killed for a restart."""
 
 INTERVAL_S = 300.0
-"""How often secrets are read again that have no lease and cannot be watched."""
+"""The polling interval for secrets that have no lease and cannot be watched."""
 
 AGAIN_S, REFUSED_S = 5.0, 60.0
-"""When a secret is asked for again that the cluster did not give: because it was away, or for another reason."""
+"""The retry delays after a failed read: for a retryable error, and for any other."""
 
 SIGNALS = ("SIGHUP", "SIGUSR1", "SIGUSR2")
 
-PASSED_ON = (
+FORWARDED_SIGNALS = (
     signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH,
     signal.SIGTSTP,
 )  # fmt: skip
-"""What is meant for the program when it is sent to this one. SIGWINCH ends some web servers. At SIGTSTP a program may
-tidy its terminal up before it stops: until then this one must not leave it to the shell."""
+"""The signals that are forwarded to the program.
 
-OF_A_TERMINAL = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH, signal.SIGTSTP)
-"""What a terminal sends to the program as well."""
+Some web servers stop on SIGWINCH. On SIGTSTP a program may restore its terminal before it stops, so this process must
+not return control to the shell until then.
+"""
+
+TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH, signal.SIGTSTP)
+"""The signals that a terminal also sends directly to the program."""
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 class Wanted(NamedTuple):
-    """A variable and what it is to hold; a field of "" stands for all fields, each as a variable of its own."""
+    """An environment variable and its source. An empty `field` exports every field as its own variable."""
 
     variable: str
     path: str
@@ -68,21 +71,27 @@ class Wanted(NamedTuple):
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.option(
-    "--secret", "whole", multiple=True, metavar="PATH", help="Every field of a secret, as NAME in capitals.",
+    "--secret", "whole", multiple=True, metavar="PATH", help="Export all fields of this secret, with upper-case names.",
     shell_complete=completers.kv_paths,
 )  # fmt: skip
-@click.option("--env", "single", multiple=True, metavar="NAME=PATH#FIELD", help="One field, under a name of your own.")
+@click.option(
+    "--env",
+    "single",
+    multiple=True,
+    metavar="NAME=PATH#FIELD",
+    help="Export one field of a secret as the variable NAME.",
+)
 @click.option(
     "--on-change", type=click.Choice(["ignore", "restart", *SIGNALS]), default="ignore", show_default=True,
-    help="What to do with the program when a secret has changed.",
+    help="What to do when a secret changes: nothing, restart, or send a signal.",
 )  # fmt: skip
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...", type=click.Path())
 @pass_app
 def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: str, command: tuple[str, ...]) -> int:
     """Run a program with secrets in its environment.
 
-    A variable that is set to holdfast://PATH#FIELD gets what stands there: such lines can be shared. What has a lease,
-    such as a database user, is renewed while the program runs. Its exit code is this one's.
+    A variable set to holdfast://PATH#FIELD is replaced by that field's value, so such settings are safe to share.
+    Leases, such as those of database credentials, are renewed while the program runs. The exit code is the program's.
 
     \b
     Examples:
@@ -90,31 +99,32 @@ def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: st
       holdfast run -env=PGPASSWORD=secret/myapp/db#password -- psql -h db.example.com
       DB_PASSWORD='holdfast://secret/myapp/db#password' holdfast run -on-change=restart -- ./app
     """
-    wanted = [*_referred(app.environment), *(Wanted("", path, "") for path in whole), *map(_single, single)]
+    wanted = [*_references(app.environment), *(Wanted("", path, "") for path in whole), *map(_single, single)]
     if not wanted:
         raise LocalError(
-            f"no secret is asked for: add -secret=PATH, -env=NAME=PATH#FIELD, or a variable that begins with {SCHEME}.",
+            "no secret was specified. Add -secret=PATH, -env=NAME=PATH#FIELD, or a variable whose value"
+            f" begins with {SCHEME}.",
             field="secret",
         )
     from holdfast.client.agent.secrets import Secrets
 
     with app.quiet_client() as client:
-        places = {path: locate(app, client, "", path) for path in dict.fromkeys(one.path for one in wanted)}
+        places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in wanted)}
         news = threading.Event()
         secrets = Secrets(
             client, clock=elapsed_s, wall_clock=lambda: datetime.now(UTC).timestamp(), news=news.set,
             interval_s=INTERVAL_S, renew_at=RENEW_AT,
         )  # fmt: skip
         read = partial(_read, secrets, places, wanted)
-        found = read()
+        variables = read()
         if on_change == "ignore" and not secrets.leased:
             client.close()
-            _become(command, {**app.environment, **found})
-        threading.Thread(target=keep_token, args=(client, partial(_say, app)), daemon=True).start()
-        return _Kept(app, secrets, read, news, command, on_change).until_it_ends(found)
+            _exec(command, {**app.environment, **variables})
+        threading.Thread(target=keep_token, args=(client, partial(_warn, app)), daemon=True).start()
+        return _Supervisor(app, secrets, read, news, command, on_change).run_until_exit(variables)
 
 
-def _referred(environment: Mapping[str, str]) -> Iterable[Wanted]:
+def _references(environment: Mapping[str, str]) -> Iterable[Wanted]:
     for name, value in environment.items():
         if value.startswith(SCHEME):
             path, _, field = value.removeprefix(SCHEME).partition("#")
@@ -132,72 +142,79 @@ def _single(text: str) -> Wanted:
 
 
 def _read(secrets: Secrets, places: Mapping[str, Place], wanted: Sequence[Wanted]) -> dict[str, str]:
-    """The variables; one that is named wins over a field that would be called so. Raises what reading a secret raises,
-    NotFound for a field that is not there, and LocalError for one that cannot be a variable of its own."""
-    found: dict[str, str] = {}
-    named = {one.variable for one in wanted if one.field}
-    for one in wanted:
-        place = places[one.path]
+    """Read the secrets and return the variables. An explicitly named variable overrides a field of the same name.
+
+    Raises the error of a failed read, NotFound for a missing field, and LocalError for a field that cannot be a
+    variable.
+    """
+    variables: dict[str, str] = {}
+    named = {binding.variable for binding in wanted if binding.field}
+    for binding in wanted:
+        place = places[binding.path]
         try:
             fields = secrets.fields(place.mount, place.name, versioned=place.versioned)
-        except (NotFound, PermissionDenied) as error:  # which do not say of which secret
-            raise type(error)(f"{one.path}: {error.message}") from None
-        if one.field:
-            if one.field not in fields:
-                raise NotFound(f"the secret for {one.variable} has no field {one.field!r}.")
-            found[one.variable] = _text(fields[one.field])
+        except (NotFound, PermissionDenied) as error:  # these errors do not name the secret
+            raise type(error)(f"{binding.path}: {error.message}") from None
+        if binding.field:
+            if binding.field not in fields:
+                raise NotFound(f"the secret for {binding.variable} has no field {binding.field!r}.")
+            variables[binding.variable] = _text(fields[binding.field])
             continue
         for name, value in fields.items():
             variable = re.sub(r"[^A-Za-z0-9_]", "_", name).upper()
             if not _NAME.fullmatch(variable):
-                raise LocalError(f"the field {name!r} cannot be a variable: name it with -env.", field="secret")
+                raise LocalError(
+                    f"the field {name!r} is not a valid variable name. Rename it with -env.", field="secret"
+                )
             if variable in named:
                 continue
             if variable == "PATH":
                 raise LocalError(
-                    "a field is called PATH, by which programs are found: name those that you want with -env.",
+                    "a field would overwrite the PATH variable. Select the fields you need with -env.",
                     field="secret",
                 )
-            if found.setdefault(variable, text := _text(value)) != text:
+            if variables.setdefault(variable, text := _text(value)) != text:
                 raise LocalError(
-                    f"two fields would be {variable}: say which with -env={variable}=PATH#FIELD.", field="secret"
+                    f"two fields map to {variable}. Choose one with -env={variable}=PATH#FIELD.", field="secret"
                 )
-    return found
+    return variables
 
 
 def _text(value: Any) -> str:
     text = value if isinstance(value, str) else json_codec.dumps(value)
     if "\0" in text:
-        raise LocalError("a value has a zero byte, which no environment can hold.", field="env")
+        raise LocalError("a value contains a NUL byte, which environment variables cannot hold.", field="env")
     return text
 
 
-def _become(command: Sequence[str], environment: Mapping[str, str]) -> None:
+def _exec(command: Sequence[str], environment: Mapping[str, str]) -> None:
     sys.stdout.flush()
     sys.stderr.flush()
-    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # which Python ignores, and the program would go on to
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these; the program must not inherit that
         signal.signal(number, signal.SIG_DFL)
     try:
         os.execvpe(command[0], list(command), environment)  # noqa: S606  (the person says what to run)
     except OSError as error:
-        raise LocalError(f"{command[0]} cannot be run: {error.strerror}.", field="command") from None
+        raise LocalError(f"cannot run {command[0]}: {error.strerror}.", field="command") from None
 
 
-def _say(app: App, text: str) -> None:
-    """Tell whoever reads standard error, if that is still open."""
+def _warn(app: App, text: str) -> None:
+    """Print a warning, unless standard error is closed."""
     with contextlib.suppress(OSError):
         app.caution(text)
 
 
-class _Kept:
-    """A program that runs below this one, which passes signals on, since somebody must renew what the program was given
-    or tell it of changes. The cluster is asked in a thread of its own: neither a signal nor the program's end waits for
-    an answer.
+class _Supervisor:
+    """Runs the program as a child process, to renew its leases or to react to changed secrets, and forwards signals.
 
-    _found: what the variables are to hold, as far as is known. _stir: set when that or the program needs a look.
-    _again_s: when to read what could not be read, by the clock. _problem: why it could not.
-    _replacing: whether no program runs that could take a signal.
-    _ended: the signal that came to end it; 0 while it is to be started anew after changes.
+    A separate thread contacts the cluster, so that neither signals nor the program's exit wait for a response.
+
+    _variables: the latest known values.
+    _wakeup: set when the variables changed or the program exited.
+    _retry_at_s: the clock time at which to retry a failed read.
+    _problem: the error of that read.
+    _replacing: whether no program is currently running to receive a signal.
+    _ended: the terminating signal that was received, or 0 while changes should still restart the program.
     """
 
     def __init__(
@@ -210,34 +227,34 @@ class _Kept:
         self._news = news
         self._command = command
         self._on_change = on_change
-        self._found: dict[str, str] = {}
-        self._stir = threading.Event()
+        self._variables: dict[str, str] = {}
+        self._wakeup = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
         self._ignored: list[signal.Signals] = []
-        self._again_s = math.inf
+        self._retry_at_s = math.inf
         self._problem = ""
         self._replacing = True
         self._ended = 0
 
-    def until_it_ends(self, found: dict[str, str]) -> int:
-        """Its exit code; the negative number of the signal that ended it, if one did."""
-        self._ignored = ignored(PASSED_ON)
-        for number in PASSED_ON:
-            signal.signal(number, self._pass_on)
+    def run_until_exit(self, variables: dict[str, str]) -> int:
+        """Run the program to completion. Return its exit code, or the negated number of the signal that killed it."""
+        self._ignored = ignored(FORWARDED_SIGNALS)
+        for number in FORWARDED_SIGNALS:
+            signal.signal(number, self._forward_signal)
         if self._on_change != "ignore":
             self._secrets.end(all_filled=True)
-        self._found = found
+        self._variables = variables
         threading.Thread(target=self._follow, daemon=True).start()
         while True:
-            process = self._start(found)
+            process = self._start(variables)
             while process.poll() is None:
-                self._stir.wait()
-                self._stir.clear()
-                if process.poll() is not None or self._found == found or self._ended:
+                self._wakeup.wait()
+                self._wakeup.clear()
+                if process.poll() is not None or self._variables == variables or self._ended:
                     continue
-                found = self._found
+                variables = self._variables
                 if self._on_change == "restart":
-                    _say(self._app, "a secret has changed: the program is started anew.")
+                    _warn(self._app, "a secret changed, so the program is being restarted.")
                     self._replacing = True
                     _stop(process)
                     break
@@ -245,15 +262,15 @@ class _Kept:
             if not self._replacing or self._ended:
                 return int(process.returncode)
 
-    def _start(self, found: Mapping[str, str]) -> subprocess.Popen[bytes]:
+    def _start(self, variables: Mapping[str, str]) -> subprocess.Popen[bytes]:
         try:
             with ignoring(self._ignored):
                 self._process = process = subprocess.Popen(  # noqa: S603  (the person says what to run)
-                    self._command, env={**self._app.environment, **found}, close_fds=False
+                    self._command, env={**self._app.environment, **variables}, close_fds=False
                 )
         except OSError as error:
-            raise LocalError(f"{self._command[0]} cannot be run: {error.strerror}.", field="command") from None
-        with contextlib.suppress(WatcherGone, OSError):  # some sandboxes have no descriptors of processes
+            raise LocalError(f"cannot run {self._command[0]}: {error.strerror}.", field="command") from None
+        with contextlib.suppress(WatcherGone, OSError):  # some sandboxes have no pidfds
             end_with_me(process.pid)
         self._replacing = False
         if self._ended:
@@ -264,39 +281,42 @@ class _Kept:
     def _wait(self, process: subprocess.Popen[bytes]) -> None:
         stop_along(process)
         process.wait()
-        self._stir.set()
+        self._wakeup.set()
 
     def _follow(self) -> None:
         while True:
-            self._news.wait(max(0.0, min(self._secrets.due_s, self._again_s) - elapsed_s()))
+            self._news.wait(max(0.0, min(self._secrets.due_s, self._retry_at_s) - elapsed_s()))
             self._news.clear()
-            self._found = self._now(self._found)
-            self._stir.set()
+            self._variables = self._refresh(self._variables)
+            self._wakeup.set()
 
-    def _now(self, before: dict[str, str]) -> dict[str, str]:
-        """What the variables are to hold; as before while that cannot be read."""
+    def _refresh(self, before: dict[str, str]) -> dict[str, str]:
+        """Return the current variables, or `before` while the secrets cannot be read."""
         if self._on_change == "ignore":
             for path in self._secrets.renew():
-                _say(self._app, f"what the program has from {path} ends soon; -on-change=restart would give it more.")
+                _warn(
+                    self._app,
+                    f"the program's lease on {path} expires soon; -on-change=restart would fetch new credentials.",
+                )
             return before
         self._secrets.begin()
         try:
-            found = self._read()
+            variables = self._read()
         except HoldfastError as error:
             if error.message != self._problem:
-                _say(self._app, f"a secret cannot be read, so the program goes on as it is: {error.message}")
+                _warn(self._app, f"cannot read a secret, so the program keeps its current values: {error.message}")
             self._problem = error.message
-            self._again_s = elapsed_s() + (AGAIN_S if error.retryable else REFUSED_S)
+            self._retry_at_s = elapsed_s() + (AGAIN_S if error.retryable else REFUSED_S)
             return before
         self._secrets.end(all_filled=True)
-        self._again_s, self._problem = math.inf, ""
-        return found
+        self._retry_at_s, self._problem = math.inf, ""
+        return variables
 
-    def _pass_on(self, number: int, _frame: object) -> None:
+    def _forward_signal(self, number: int, _frame: object) -> None:
         if number == signal.SIGTERM or (self._replacing and number in (signal.SIGINT, signal.SIGQUIT)):
             self._ended = number
-        if number in OF_A_TERMINAL and is_in_front():
-            return  # the program has the signal already
+        if number in TERMINAL_SIGNALS and is_in_front():
+            return  # the terminal already sent it to the program
         if not self._replacing and self._process is not None and self._process.poll() is None:
             self._process.send_signal(number)
 

@@ -1,4 +1,4 @@
-"""`holdfast scan`: secrets that were written into files, and where to move them."""
+"""`holdfast scan`: finds hard-coded secrets in files and suggests where to move them."""
 
 from __future__ import annotations
 
@@ -23,16 +23,21 @@ EXIT_FOUND = 1
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.argument("paths", nargs=-1, type=click.Path(path_type=Path), metavar="PATH...", required=True)
-@click.option("--to", default="", metavar="PATH", help="Where to propose to move them.  [default: secret/FOLDER]")
-@click.option("--exclude", multiple=True, metavar="PATTERN", help="Leave out files, e.g. 'tests/*'.")
-@click.option("--ignored", is_flag=True, help="Look also at what git ignores.")
-@click.option("--extract", is_flag=True, help="Give the secrets of one file as JSON, to a program.")
+@click.option(
+    "--to",
+    default="",
+    metavar="PATH",
+    help="Path prefix for the suggested `kv put` commands.  [default: secret/FOLDER]",
+)
+@click.option("--exclude", multiple=True, metavar="PATTERN", help="Skip files that match this pattern, e.g. 'tests/*'.")
+@click.option("--ignored", is_flag=True, help="Also scan files that git ignores.")
+@click.option("--extract", is_flag=True, help="Write one file's secrets to a pipe as JSON, for `kv put`.")
 @pass_app
 def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...], **switches: bool) -> int:
-    """Find secrets that were written into files, and propose where to move them.
+    """Find hard-coded secrets in files.
 
-    No value is shown. A line with the comment `holdfast:allow` is left out. Exit codes: 0 nothing was found,
-    1 something was, 2 a path cannot be read.
+    Suggests commands that move them into Holdfast. Values are never shown. Lines with the comment `holdfast:allow` are
+    skipped. Exit codes: 0 nothing found, 1 secrets found, 2 a path cannot be read.
 
     \b
     Examples:
@@ -50,12 +55,12 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
         try:
             for path, text in files.texts(root):
                 scanned += 1
-                if here := findings(text, str(path)):
-                    found[str(path)] = here
+                if in_file := findings(text, str(path)):
+                    found[str(path)] = in_file
         except OSError as problem:
-            raise NotFound(f"{root} cannot be read: {problem.strerror}.") from None
+            raise NotFound(f"cannot read {root}: {problem.strerror}.") from None
     if switches["extract"]:
-        _hand_over({name: by_name(here) for name, here in found.items()})
+        _extract({name: by_name(in_file) for name, in_file in found.items()})
         return 0
     proposals = {name: _proposal(name, to) for name in found}
     left_out = dict(files.left_out)
@@ -63,17 +68,21 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
     return EXIT_FOUND if found else 0
 
 
-def _hand_over(data: Mapping[str, Mapping[str, str]]) -> None:
-    """Give the secrets of a file to the program behind a pipe."""
+def _extract(data: Mapping[str, Mapping[str, str]]) -> None:
+    """Write one file's secrets to standard output, which must not be a terminal."""
     if sys.stdout.isatty():
-        raise LocalError("this would show the secrets: pipe them to `holdfast kv put PATH -`.", field="-extract")
+        raise LocalError(
+            "-extract would print secrets to the terminal. Pipe them to `holdfast kv put PATH -`.", field="-extract"
+        )
     if len(data) != 1:
-        raise LocalError(f"name one file that has secrets: {len(data)} have.", field="-extract")
+        raise LocalError(
+            f"-extract needs exactly one file that contains secrets, but found {len(data)}.", field="-extract"
+        )
     click.echo(to_json(*data.values()))
 
 
 def _proposal(file: str, to: str) -> str:
-    """The line that moves the secrets of a file, which passes them from one program to the other."""
+    """Return the pipeline that moves a file's secrets into Holdfast."""
     path = Path(file)
     base = to.strip("/") or f"secret/{Path.cwd().name}"
     inside = [part.strip(".") for part in path.parts if part.strip(".") and part != path.anchor]
@@ -88,14 +97,14 @@ def _as_json(
         "findings": [
             {
                 "file": name,
-                "line": one.line,
-                "column": one.column,
-                "kind": one.kind,
-                "name": one.name,
-                "value": one.masked,
+                "line": finding.line,
+                "column": finding.column,
+                "kind": finding.kind,
+                "name": finding.name,
+                "value": finding.masked,
             }
-            for name, here in found.items()
-            for one in here
+            for name, in_file in found.items()
+            for finding in in_file
         ],
         "proposals": proposals,
         "files": scanned,
@@ -107,14 +116,16 @@ def _as_text(
     found: Mapping[str, list[Finding]], proposals: Mapping[str, str], scanned: int, left_out: Mapping[str, int]
 ) -> str:
     rows = [
-        (f"{name}:{one.line}:{one.column}", one.kind, one.name, one.masked)
-        for name, here in found.items()
-        for one in here
+        (f"{name}:{finding.line}:{finding.column}", finding.kind, finding.name, finding.masked)
+        for name, in_file in found.items()
+        for finding in in_file
     ]
     skipped = "".join(f", {count:,} {why}" for why, count in sorted(left_out.items()))
-    summary = f"{len(rows):,} found in {scanned:,} files{f'; left out{skipped[1:]}' if skipped else ''}."
+    summary = f"{len(rows):,} found in {scanned:,} files{f'; skipped{skipped[1:]}' if skipped else ''}."
     if not rows:
         return summary
     moves = "\n".join(f"  {plain(line)}" for line in proposals.values())
-    advice = "Move them, take them out of the files, and replace what others may have seen: git keeps what it had."
+    advice = (
+        "Move them, remove them from the files, and rotate any that may have been exposed: git history retains them."
+    )
     return "\n\n".join([table(("Place", "Kind", "Name", "Value"), rows), f"{summary} {advice}", moves])

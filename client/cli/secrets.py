@@ -1,4 +1,4 @@
-"""`holdfast secrets`: the secret engines and where they are mounted."""
+"""`holdfast secrets`: manages secrets engines."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from holdfast.client.local_errors import LocalError
 
 @click.group("secrets", cls=Group, context_settings=SETTINGS)
 def secrets() -> None:
-    """Enable, list, move and disable secret engines.
+    """Enable, list, move and disable secrets engines.
 
     \b
     Examples:
@@ -26,10 +26,10 @@ def secrets() -> None:
 
 
 @secrets.command("list", cls=Command, context_settings=SETTINGS)
-@click.option("--detailed", is_flag=True, help="Show also how each is tuned.")
+@click.option("--detailed", is_flag=True, help="Also show each secrets engine's settings.")
 @pass_app
 def list_(app: App, detailed: bool) -> None:  # noqa: FBT001
-    """List the secret engines.
+    """List the enabled secrets engines.
 
     \b
     Examples:
@@ -42,10 +42,10 @@ def list_(app: App, detailed: bool) -> None:  # noqa: FBT001
 
 @secrets.command(cls=Command, context_settings=SETTINGS)
 @click.argument("type_", metavar="TYPE", shell_complete=completers.plugins("secret"))
-@click.option("--path", default="", metavar="PATH", help="Where to mount it.  [default: the type]")
-@click.option("--description", default="", metavar="TEXT", help="For people.")
-@click.option("--options", multiple=True, metavar="NAME=VALUE", help="An option of the engine; may be repeated.")
-@click.option("--version", default="", metavar="NUMBER", help="Vault's short form of -options=version=NUMBER.")
+@click.option("--path", default="", metavar="PATH", help="Mount path of the secrets engine.  [default: the type]")
+@click.option("--description", default="", metavar="TEXT", help="Human-readable description of the mount.")
+@click.option("--options", multiple=True, metavar="NAME=VALUE", help="Engine-specific option. Can be repeated.")
+@click.option("--version", default="", metavar="NUMBER", help="Shorthand for -options=version=NUMBER.")
 @local_option
 @mount_settings
 @pass_app
@@ -60,51 +60,51 @@ def enable(
     local: bool,  # noqa: FBT001  (click passes it by name)
     **settings: Any,
 ) -> None:
-    """Enable a secret engine.
+    """Enable a secrets engine.
 
     \b
     Examples:
       holdfast secrets enable kv
       holdfast secrets enable -path=team/web -description="the web team" -max-lease-ttl=24h kv
     """
-    given = _options(options) | ({"version": version} if version else {})
+    engine_options = _options(options) | ({"version": version} if version else {})
     path = path.strip("/") or type_
     if type_ == "kv-v2":  # Vault's name
-        type_, given = "kv", given | {"version": "2"}
+        type_, engine_options = "kv", engine_options | {"version": "2"}
     if type_ == "kv":
-        given = {"version": "2"} | given
-    asked: dict[str, Any] = {"type": type_, "description": description} | ({"local": True} if local else {})
-    if given:
-        asked["options"] = given
+        engine_options = {"version": "2"} | engine_options
+    parameters: dict[str, Any] = {"type": type_, "description": description} | ({"local": True} if local else {})
+    if engine_options:
+        parameters["options"] = engine_options
     if config := given_settings(settings):
-        asked["config"] = config
-    app.write(f"sys/mounts/{path}", asked)
-    version = f" version={given['version']}" if type_ == "kv" else ""
-    app.say(f"The engine {type_}{version} is enabled at {path}/.")
+        parameters["config"] = config
+    app.write(f"sys/mounts/{path}", parameters)
+    version = f" version={engine_options['version']}" if type_ == "kv" else ""
+    app.say(f"Enabled the {type_}{version} secrets engine at {path}/.")
 
 
 @secrets.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.mounts)
-@click.option("--description", default=None, metavar="TEXT", help="For people.")
-@click.option("--options", multiple=True, metavar="NAME=VALUE", help="An option of the engine; may be repeated.")
+@click.option("--description", default=None, metavar="TEXT", help="Human-readable description of the mount.")
+@click.option("--options", multiple=True, metavar="NAME=VALUE", help="Engine-specific option. Can be repeated.")
 @mount_settings
 @pass_app
 def tune(app: App, /, path: str, options: tuple[str, ...], **settings: Any) -> None:
-    """Change the description, the options or the settings of a mount.
+    """Change a mount's description, options or settings.
 
-    An empty -audit-non-hmac-request-keys= has everything hashed again.
+    An empty -audit-non-hmac-request-keys= restores hashing for all request keys.
 
     \b
     Examples:
       holdfast secrets tune -description="the web team" team/web
       holdfast secrets tune -default-lease-ttl=1h -max-lease-ttl=24h team/web
     """
-    asked = given_settings(settings)
+    parameters = given_settings(settings)
     if options:
-        asked["options"] = _options(options)
-    if not asked:
-        raise LocalError("say what to change, such as -description or -max-lease-ttl.", field="-description")
-    app.write(f"sys/mounts/{path.strip('/')}/tune", asked)
+        parameters["options"] = _options(options)
+    if not parameters:
+        raise LocalError("specify a setting to change, such as -description or -max-lease-ttl.", field="-description")
+    app.write(f"sys/mounts/{path.strip('/')}/tune", parameters)
     app.say("Changed.")
 
 
@@ -113,7 +113,9 @@ def tune(app: App, /, path: str, options: tuple[str, ...], **settings: Any) -> N
 @click.argument("destination")
 @pass_app
 def move(app: App, source: str, destination: str) -> None:
-    """Move a mount to another path. What it keeps stays; policies that name the old path do not follow.
+    """Move a secrets engine to another path.
+
+    Its data is preserved. Policies that refer to the old path are not updated.
 
     \b
     Example:
@@ -128,13 +130,13 @@ def move(app: App, source: str, destination: str) -> None:
 @yes_option
 @pass_app
 def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
-    """Disable a secret engine and destroy everything that it keeps.
+    """Disable a secrets engine and destroy all its data.
 
     \b
     Example:
       holdfast secrets disable team/web
     """
-    app.confirm(f"Everything below {path.strip('/')}/ will be destroyed for good.", yes=yes)
+    app.confirm(f"This permanently destroys everything under {path.strip('/')}/.", yes=yes)
     app.delete(f"sys/mounts/{path.strip('/')}")
     app.say("Disabled.")
 

@@ -1,4 +1,4 @@
-"""`holdfast server`: run a node from the same command, as Vault's users expect. The node itself is `holdfastd`."""
+"""`holdfast server`: starts a node, like `vault server`, by delegating to `holdfastd`."""
 
 from __future__ import annotations
 
@@ -17,11 +17,15 @@ from holdfast.client.local_errors import LocalError
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
-@click.option("--dev", is_flag=True, help="In memory, unsealed, on loopback: for trying things out, never for secrets.")
-@click.option("--config", type=click.Path(), metavar="FILE", help="The node's configuration, node.yaml.")
-@click.option("--port", type=click.IntRange(1, 65535), default=8200, show_default=True, help="Client port, with -dev.")
-@click.option("--dev-root-token-id", default="", metavar="TOKEN", help="The root token, with -dev.")
-@click.option("--dev-listen-address", default="", metavar="HOST:PORT", help="Where clients connect, with -dev.")
+@click.option("--dev", is_flag=True, help="Run an in-memory, unsealed node on loopback. Never use it for real secrets.")
+@click.option("--config", type=click.Path(), metavar="FILE", help="The node's configuration file, node.yaml.")
+@click.option(
+    "--port", type=click.IntRange(1, 65535), default=8200, show_default=True, help="With -dev: the client port."
+)
+@click.option("--dev-root-token-id", default="", metavar="TOKEN", help="With -dev: the value of the root token.")
+@click.option(
+    "--dev-listen-address", default="", metavar="HOST:PORT", help="With -dev: the address that clients connect to."
+)
 def server(
     dev: bool,  # noqa: FBT001
     config: str | None,
@@ -38,7 +42,7 @@ def server(
       holdfast server -config=/etc/holdfast/node.yaml
     """
     if dev == bool(config):
-        raise LocalError("say -dev for a node to try things out with, or -config=FILE for a real one.")
+        raise LocalError("specify either -dev for a development node or -config=FILE for a production node.")
     if dev:
         arguments = (
             ["dev", f"--listen-address={dev_listen_address}"] if dev_listen_address else ["dev", "--port", str(port)]
@@ -50,9 +54,9 @@ def server(
 
 
 def run_node(arguments: list[str], *, execute: Callable[[str, list[str]], NoReturn] = os.execv) -> NoReturn:
-    """Replace this process by `holdfastd`. Raises LocalError when the node's parts are not installed."""
+    """Replace this process with `holdfastd`. Raises LocalError if the server is not installed."""
     command = Path(sys.executable).with_name("holdfastd")
-    found = str(command) if command.is_file() else shutil.which("holdfastd")
-    if found is None or not installation.has_node():
+    executable = str(command) if command.is_file() else shutil.which("holdfastd")
+    if executable is None or not installation.has_node():
         raise LocalError(f"only the client is installed here. {installation.how_to_install('server')}")
-    execute(found, [found, *arguments])
+    execute(executable, [executable, *arguments])

@@ -1,4 +1,4 @@
-"""`holdfast status`: whether a node has its keys, and its part in the cluster."""
+"""`holdfast status`: a node's seal status and Raft role."""
 
 from __future__ import annotations
 
@@ -20,13 +20,15 @@ if TYPE_CHECKING:
 EXIT_SEALED = 2
 
 _CONTACT_LOST = timedelta(seconds=1)
-"""A node in contact with a quorum has a sign of it many times a second."""
+"""Quorum contact older than this is reported as lost. A healthy node has contact many times a second."""
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @pass_app
 def status(app: App) -> None:
-    """Show a node's state. Exit code: 0 unsealed, 1 error, 2 sealed.
+    """Show a node's seal status and role.
+
+    Exit code: 0 unsealed, 1 error, 2 sealed.
 
     \b
     Examples:
@@ -46,7 +48,7 @@ def status(app: App) -> None:
 
 
 def status_facts(status: SealStatus) -> dict[str, Any]:
-    """A seal status as programs get it; `t`, `n` and the other names are Vault's."""
+    """Return a seal status as it appears in JSON output, with Vault's field names such as `t` and `n`."""
     return {
         "type": status.type,
         "initialized": status.initialized,
@@ -70,7 +72,7 @@ def status_facts(status: SealStatus) -> dict[str, Any]:
 
 
 def status_text(status: SealStatus) -> str:
-    """A seal status as people get it: only what says something in the node's state."""
+    """Format a seal status as a table, with only the rows relevant to the node's state."""
     rows: dict[str, object] = {
         "Node": status.node_id,
         "Seal Type": status.type,

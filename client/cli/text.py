@@ -1,4 +1,4 @@
-"""Text as people's programs save and pipe it: with a byte-order mark, in UTF-16, in a code page."""
+"""Decoding of user-supplied text, with clear errors for UTF-16, UTF-32 and legacy code pages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 from holdfast.client.local_errors import LocalError
 
 MARK = "\ufeff"
-"""What Notepad and PowerShell put before UTF-8 text. It says nothing, and no parser expects it."""
+"""The byte-order mark, which Notepad and PowerShell prepend to UTF-8 text and parsers do not expect."""
 
 _WIDE = {
     codecs.BOM_UTF32_LE: "UTF-32",
@@ -19,39 +19,43 @@ _WIDE = {
 
 
 def decoded(content: bytes, source: str, *, field: str = "data") -> str:
-    """The text that `content` is, in UTF-8, as it is. Raises LocalError that names the encoding and never the text."""
+    """Decode UTF-8, keeping any byte-order mark. Raises LocalError, which names the encoding but not the content."""
     if wide := _wide(content):
-        raise LocalError(f"{source} is {wide} text. Save it as UTF-8, and try again.", field=field)
+        raise LocalError(f"{source} is {wide} text. Save it as UTF-8 and retry.", field=field)
     try:
         return content.decode()
     except UnicodeDecodeError as problem:
         line = content.count(b"\n", 0, problem.start) + 1
         raise LocalError(
-            f"{source} is not UTF-8 text: see line {line}. Save text that is in another encoding, as Windows-1252,"
-            " as UTF-8; encode binary data first, e.g. with base64.",
+            f"{source} is not UTF-8 text: see line {line}. Convert other encodings, such as Windows-1252, to"
+            " UTF-8, and encode binary data first, e.g. with base64.",
             field=field,
         ) from None
 
 
 def without_mark(text: str) -> str:
-    """Text for a parser."""
+    """Strip a leading byte-order mark."""
     return text.removeprefix(MARK)
 
 
 def input_line() -> str:
-    """A line of standard input without what surrounds it, such as a token. Raises LocalError for another encoding."""
+    """Read one stripped line, such as a token, from standard input. Raises LocalError if it is not UTF-8."""
     return without_mark(decoded(sys.stdin.buffer.readline(), "standard input", field="token")).strip()
 
 
 def input_joined() -> str:
-    """All of standard input as one word, such as a long token that a terminal or a mail has broken into lines. Raises
-    LocalError for another encoding."""
+    """Read standard input and remove all whitespace, to rejoin a long token that was wrapped across lines.
+
+    Raises LocalError if the input is not UTF-8.
+    """
     return "".join(without_mark(decoded(sys.stdin.buffer.read(), "standard input", field="token")).split())
 
 
 def _wide(content: bytes) -> str:
-    """The name of an encoding with more bytes than UTF-8 has for a letter; else empty. Without a mark, every other
-    byte of English text and of JSON is 0, as in no text in UTF-8."""
+    """Return "UTF-16" or "UTF-32" if the content has that encoding, otherwise "".
+
+    Without a byte-order mark, UTF-16 is recognized because every second byte of ASCII text is zero.
+    """
     for mark, name in _WIDE.items():
         if content.startswith(mark):
             return name

@@ -1,4 +1,4 @@
-"""`-tls-skip-verify`: take the certificate that a node shows, whoever signed it. For trying things out."""
+"""`-tls-skip-verify`: trusts whatever certificate a node presents. For testing only."""
 
 from __future__ import annotations
 
@@ -21,33 +21,37 @@ _HAS_EXPIRED = 10
 
 @contextmanager
 def unverified(config: ClientConfig) -> Iterator[ClientConfig]:
-    """Settings for the first node that answers, with its certificate in the place of the CA's. gRPC always verifies, so
-    it is given what it will see; it takes none that has expired. Raises Unavailable when no node shows one that
-    will do."""
-    refused: Unavailable | None = None
+    """Yield a configuration that trusts the certificate of the first reachable node.
+
+    gRPC cannot skip verification, so the node's own certificate is used as the CA. It still rejects an expired
+    certificate. Raises Unavailable if no node presents a usable one.
+    """
+    failure: Unavailable | None = None
     for target in config.targets:
         host, _, port = target.rpartition(":")
-        where = (host.strip("[]"), int(port))
+        address = (host.strip("[]"), int(port))
         try:
-            certificate = ssl.get_server_certificate(where, timeout=config.timeout_s)
-            name = _name(certificate, where, config.timeout_s)
+            certificate = ssl.get_server_certificate(address, timeout=config.timeout_s)
+            name = _name(certificate, address, config.timeout_s)
         except (OSError, ValueError) as error:
             if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code == _HAS_EXPIRED:
-                refused = expired(target)
+                failure = expired(target)
             continue
         with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
             file.write(certificate)
             file.flush()
             yield replace(config, addresses=target, ca_file=Path(file.name), tls_server_name=name)
         return
-    raise refused or Unavailable(f"no certificate was shown at {', '.join(config.targets)}. Is the node running?")
+    raise failure or Unavailable(
+        f"no TLS certificate was received from {', '.join(config.targets)}. Is the node running?"
+    )
 
 
 def _name(certificate: str, where: tuple[str, int], timeout_s: float) -> str:
-    """A name that the certificate is for. Python reads one out to whoever trusts it."""
+    """Return the certificate's first subject alternative name. `ssl` parses only certificates that it trusts."""
     context = client_context(cadata=certificate)
     context.check_hostname = False
     with socket.create_connection(where, timeout_s) as plain, context.wrap_socket(plain) as encrypted:
-        shown = encrypted.getpeercert() or {}
-    names = [str(named[1]) for named in shown.get("subjectAltName", ())]
+        peer = encrypted.getpeercert() or {}
+    names = [str(named[1]) for named in peer.get("subjectAltName", ())]
     return names[0] if names else ""

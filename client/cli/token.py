@@ -1,4 +1,4 @@
-"""`holdfast token`: who asks, and how long."""
+"""`holdfast token`: creates, looks up, renews and revokes tokens."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from holdfast.client.cli.text import input_line
 from holdfast.client.config import checked_token
 from holdfast.client.local_errors import LocalError
 
-_token = click.argument("named", metavar="[TOKEN|-]", required=False)  # not "token": that is the flag's name
-_accessor = click.option("--accessor", default="", metavar="ACCESSOR", help="Name the token by its accessor.")
+_token = click.argument("named", metavar="[TOKEN|-]", required=False)  # "token" is taken by the global flag
+_accessor = click.option("--accessor", default="", metavar="ACCESSOR", help="Identify the token by its accessor.")
 
 
 @click.group("token", cls=Group, context_settings=SETTINGS)
 def token() -> None:
-    """Make, look up, renew and revoke tokens.
+    """Create, look up, renew and revoke tokens.
 
     \b
     Examples:
@@ -38,40 +38,56 @@ def token() -> None:
     "policies",
     multiple=True,
     metavar="NAME",
-    help="A policy of the token; may be repeated.",
+    help="Policy to attach to the token. Can be repeated.",
     shell_complete=completers.policies,
 )
-@click.option("--ttl", default="", metavar="DURATION", help="How long it lives.")
-@click.option("--period", default="", metavar="DURATION", help="A renewal gives this much again, without a maximum.")
-@click.option("--explicit-max-ttl", default="", metavar="DURATION", help="It never lives longer than this.")
-@click.option("--use-limit", default=0, type=click.IntRange(0), help="How often it may be used; 0 for no limit.")
-@click.option("--display-name", default="", metavar="NAME", help="For people.")
-@click.option("--metadata", multiple=True, metavar="NAME=VALUE", help="Shown with the token; may be repeated.")
+@click.option("--ttl", default="", metavar="DURATION", help="Initial TTL of the token.")
+@click.option(
+    "--period",
+    default="",
+    metavar="DURATION",
+    help="Create a periodic token: each renewal resets the TTL to this value, with no maximum.",
+)
+@click.option(
+    "--explicit-max-ttl", default="", metavar="DURATION", help="Hard limit on the token's lifetime, including renewals."
+)
+@click.option(
+    "--use-limit", default=0, type=click.IntRange(0), help="Number of times the token can be used (0: unlimited)."
+)
+@click.option("--display-name", default="", metavar="NAME", help="Human-readable name of the token.")
+@click.option(
+    "--metadata", multiple=True, metavar="NAME=VALUE", help="Metadata to attach to the token. Can be repeated."
+)
 @click.option(
     "--role",
     default="",
     metavar="NAME",
-    help="Make it by a token role.",
+    help="Token role to create the token with.",
     shell_complete=completers.listed("auth/token/roles"),
 )
-@click.option("--orphan", is_flag=True, help="It outlives the token that it is made with.")
-@click.option("--no-default-policy", is_flag=True, help="Do without the policy default.")
-@click.option("--type", type=click.Choice(["service", "batch"]), default=None, help="Batch: not stored, not renewed.")
-@click.option("--renewable/--no-renewable", default=True, help="Whether it can be renewed.")
-@click.option("--id", "chosen", default="", metavar="TOKEN", help="The token itself; takes a root token.")
+@click.option("--orphan", is_flag=True, help="Create a token with no parent, which outlives the current token.")
+@click.option("--no-default-policy", is_flag=True, help='Do not attach the "default" policy.')
+@click.option(
+    "--type",
+    type=click.Choice(["service", "batch"]),
+    default=None,
+    help="Token type. Batch tokens are not stored and cannot be renewed.",
+)
+@click.option("--renewable/--no-renewable", default=True, help="Whether the token can be renewed.")
+@click.option("--id", "chosen", default="", metavar="TOKEN", help="Use this value as the token. Requires a root token.")
 @field_option
 @pass_app
 def create(
     app: App, /, role: str, field: str, policies: tuple[str, ...], metadata: tuple[str, ...], **given: Any
 ) -> None:
-    """Make a token with the one in use.
+    """Create a child token of the current token.
 
     \b
     Examples:
       holdfast token create -policy=web-app -ttl=8h
       holdfast token create -field=token -policy=ci -use-limit=3 -no-default-policy
     """
-    asked: dict[str, Any] = {
+    parameters: dict[str, Any] = {
         "policies": list(policies),
         "ttl": given["ttl"],
         "period": given["period"],
@@ -85,11 +101,13 @@ def create(
         "renewable": None if given["renewable"] else False,
     }
     if role and given["orphan"]:
-        asked["no_parent"] = True
+        parameters["no_parent"] = True
     path = f"auth/token/create/{role}" if role else ("auth/token/create-orphan" if given["orphan"] else _CREATE)
     with app.client() as client:
-        answer = client.logical.write(path, {name: value for name, value in asked.items() if value or value is False})
-    show_auth(app, answer, field)
+        response = client.logical.write(
+            path, {name: value for name, value in parameters.items() if value or value is False}
+        )
+    show_auth(app, response, field)
 
 
 _CREATE = "auth/token/create"
@@ -98,66 +116,73 @@ _CREATE = "auth/token/create"
 @token.command(cls=Command, context_settings=SETTINGS)
 @_token
 @_accessor
-@click.option("--ask", is_flag=True, help="Ask, unseen, for the token to look up.")
+@click.option("--ask", is_flag=True, help="Prompt for the token to look up, without echo.")
 @field_option
 @pass_app
 def lookup(app: App, named: str | None, accessor: str, ask: bool, field: str) -> None:  # noqa: FBT001
-    """Show what is known of a token: the one in use, or another; `-` reads it from standard input.
+    """Show a token's properties.
+
+    The default is the current token. `-` reads the token from standard input.
 
     \b
     Examples:
       holdfast token lookup
       holdfast token lookup -accessor=ACCESSOR
     """
-    other = _other(app, named, accessor, ask=ask)
+    other = _target_token(app, named, accessor, ask=ask)
     with app.client() as client:
         if accessor:
-            answer = client.logical.write("auth/token/lookup-accessor", {"accessor": accessor})
+            response = client.logical.write("auth/token/lookup-accessor", {"accessor": accessor})
         elif other:
-            answer = client.logical.write("auth/token/lookup", {"token": other})
+            response = client.logical.write("auth/token/lookup", {"token": other})
         else:
-            answer = client.logical.read("auth/token/lookup-self")
-    data = answer.data or {}
+            response = client.logical.read("auth/token/lookup-self")
+    data = response.data or {}
     if field:
         app.show_field(data, field)
     else:
-        # Programs find a member where Vault has it, in `.data`, and where it stood first.
-        app.show(envelope(answer) | data | {"data": data}, lambda: pairs(data))
+        # Fields appear under `.data`, as in Vault, and at the top level, as in earlier releases.
+        app.show(envelope(response) | data | {"data": data}, lambda: pairs(data))
 
 
 @token.command(cls=Command, context_settings=SETTINGS)
 @_token
 @_accessor
-@click.option("-i", "--increment", default="", metavar="DURATION", help="How long it is to live from now on.")
+@click.option("-i", "--increment", default="", metavar="DURATION", help="Requested TTL, counted from now.")
 @field_option
 @pass_app
 def renew(app: App, named: str | None, accessor: str, increment: str, field: str) -> None:
-    """Renew the token in use, or another; `-` reads it from standard input.
+    """Renew a token.
+
+    The default is the current token. `-` reads the token from standard input.
 
     \b
     Examples:
       holdfast token renew
       holdfast token renew -accessor=ACCESSOR -increment=24h
     """
-    asked = {"increment": increment} if increment else {}
-    other = _other(app, named, accessor)
+    parameters = {"increment": increment} if increment else {}
+    other = _target_token(app, named, accessor)
     with app.client() as client:
         if accessor:
-            answer = client.logical.write("auth/token/renew-accessor", asked | {"accessor": accessor})
+            response = client.logical.write("auth/token/renew-accessor", parameters | {"accessor": accessor})
         elif other:
-            answer = client.logical.write("auth/token/renew", asked | {"token": other})
+            response = client.logical.write("auth/token/renew", parameters | {"token": other})
         else:
-            answer = client.logical.write("auth/token/renew-self", asked)
-    show_auth(app, answer, field)
+            response = client.logical.write("auth/token/renew-self", parameters)
+    show_auth(app, response, field)
 
 
 @token.command(cls=Command, context_settings=SETTINGS)
 @_token
 @_accessor
-@click.option("--self", "itself", is_flag=True, help="Revoke the token in use.")
-@click.option("--ask", is_flag=True, help="Ask, unseen, for the token to revoke.")
+@click.option("--self", "itself", is_flag=True, help="Revoke the current token.")
+@click.option("--ask", is_flag=True, help="Prompt for the token to revoke, without echo.")
 @click.option(
-    "--mode", type=click.Choice(["tree", "orphan"]), default="tree", help="What becomes of tokens made with it."
+    "--mode",
+    type=click.Choice(["tree", "orphan"]),
+    default="tree",
+    help="Whether child tokens are revoked too (tree) or kept (orphan).",
 )
 @unasked_option
 @pass_app
@@ -169,7 +194,9 @@ def revoke(
     ask: bool,  # noqa: FBT001
     mode: str,
 ) -> None:
-    """Revoke a token, and with it, at once, every token that was made with it.
+    """Revoke a token and all its child tokens.
+
+    The revocation takes effect immediately.
 
     \b
     Examples:
@@ -178,10 +205,10 @@ def revoke(
       holdfast token revoke -mode=orphan -ask
     """
     if (bool(accessor), itself, ask, named is not None).count(True) != 1:
-        raise LocalError("say which token: TOKEN, -accessor=ACCESSOR, -self or -ask.", field="-accessor")
+        raise LocalError("specify exactly one of TOKEN, -accessor=ACCESSOR, -self and -ask.", field="-accessor")
     if mode == "orphan" and not (ask or named):
-        raise LocalError("-mode=orphan takes the token itself: give it, or add -ask.", field="-mode")
-    other = _other(app, named, accessor, ask=ask)
+        raise LocalError("-mode=orphan requires the token itself. Pass TOKEN, or add -ask.", field="-mode")
+    other = _target_token(app, named, accessor, ask=ask)
     with app.client() as client:
         if itself:
             client.logical.write("auth/token/revoke-self", {})
@@ -198,7 +225,9 @@ def revoke(
 @_accessor
 @pass_app
 def capabilities(app: App, arguments: tuple[str, ...], accessor: str) -> None:
-    """Show what a token may do on a path: the one in use, or another; `-` reads it from standard input.
+    """Show a token's capabilities on a path.
+
+    The default is the current token. `-` reads the token from standard input.
 
     \b
     Examples:
@@ -207,28 +236,28 @@ def capabilities(app: App, arguments: tuple[str, ...], accessor: str) -> None:
     """
     *tokens, path = arguments
     if len(tokens) > 1:
-        raise LocalError("give one path, after the token if it is not the one in use.", field="path")
-    other = _other(app, tokens[0] if tokens else None, accessor)
+        raise LocalError("expected one path, optionally preceded by a token.", field="path")
+    other = _target_token(app, tokens[0] if tokens else None, accessor)
     with app.client() as client:
         if accessor:
-            answer = client.logical.write("sys/capabilities-accessor", {"paths": [path], "accessor": accessor})
+            response = client.logical.write("sys/capabilities-accessor", {"paths": [path], "accessor": accessor})
         elif other:
-            answer = client.logical.write("sys/capabilities", {"paths": [path], "token": other})
+            response = client.logical.write("sys/capabilities", {"paths": [path], "token": other})
         else:
-            answer = client.logical.write("sys/capabilities-self", {"paths": [path]})
-    found = (answer.data or {})["capabilities"]
-    app.show(found, lambda: ", ".join(found))
+            response = client.logical.write("sys/capabilities-self", {"paths": [path]})
+    granted = (response.data or {})["capabilities"]
+    app.show(granted, lambda: ", ".join(granted))
 
 
-def _other(app: App, given: str | None, accessor: str, *, ask: bool = False) -> str:
-    """The token that a command is about, when it is another one than the one in use; else an empty string."""
+def _target_token(app: App, given: str | None, accessor: str, *, ask: bool = False) -> str:
+    """Return the token that the command targets, or "" for the current token or an accessor."""
     if ask:
-        return checked_token(hidden("Token (not shown): "))
+        return checked_token(hidden("Token (will be hidden): "))
     if given is None:
         return ""
     if accessor:
-        raise LocalError("give the token or its accessor, not both.", field="-accessor")
+        raise LocalError("specify the token or its accessor, not both.", field="-accessor")
     if given == "-":
         return checked_token(input_line())
-    app.warn("the token is on the command line, where others can see it. Name it with -accessor, or give it by `-`.")
+    app.warn("the token is on the command line, where other users can see it. Use -accessor, or pass `-`.")
     return checked_token(given)

@@ -1,5 +1,4 @@
-"""`holdfast transit`: bring keys of one's own to a transit engine. They are wrapped here, and no node sees them before
-they are in its memory."""
+"""`holdfast transit`: imports keys into a transit engine (BYOK). Keys are wrapped locally before they are sent."""
 
 from __future__ import annotations
 
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
 
 @click.group("transit", cls=Group, context_settings=SETTINGS)
 def transit() -> None:
-    """Bring keys of your own to a transit engine.
+    """Import your own keys into a transit engine (BYOK).
 
     \b
     Example:
@@ -38,17 +37,17 @@ _data = click.argument("data", nargs=-1)
 @_data
 @pass_app
 def import_(app: App, path: str, key: str, data: tuple[str, ...]) -> None:
-    """Make a key of one that was made elsewhere.
+    """Import an external key as a new transit key.
 
-    KEY is base64: the key itself for AES, ChaCha20 and HMAC, else PKCS #8 in DER. A file may hold PEM, too. Settings of
-    the new key may follow.
+    KEY is base64: the raw key for AES, ChaCha20 and HMAC, and PKCS #8 DER for other types. A file can also contain PEM.
+    Settings for the new key can follow as NAME=VALUE.
 
     \b
     Examples:
       holdfast transit import transit/keys/orders @aes.b64
       holdfast transit import transit/keys/signer @key.pem type=rsa-2048 allow_rotation=true
     """
-    _bring(app, path, "import", key, data)
+    _import_key(app, path, "import", key, data)
 
 
 @transit.command("import-version", cls=Command, context_settings=SETTINGS)
@@ -57,30 +56,32 @@ def import_(app: App, path: str, key: str, data: tuple[str, ...]) -> None:
 @_data
 @pass_app
 def import_version(app: App, path: str, key: str, data: tuple[str, ...]) -> None:
-    """Give an imported key a new version; KEY as for `import`.
+    """Import a new version of an imported key.
+
+    KEY has the same format as for `import`.
 
     \b
     Example:
       holdfast transit import-version transit/keys/orders @aes-2.b64
     """
-    _bring(app, path, "import_version", key, data)
+    _import_key(app, path, "import_version", key, data)
 
 
-def _bring(app: App, path: str, operation: str, key: str, data: tuple[str, ...]) -> None:
+def _import_key(app: App, path: str, operation: str, key: str, data: tuple[str, ...]) -> None:
     mount, keys, name = path.strip("/").rpartition("/keys/")
     if not keys or "/" in name:
-        raise LocalError("the path is that of a key, such as transit/keys/orders.", field="path")
+        raise LocalError("the path must name a key, such as transit/keys/orders.", field="path")
     secret = _read(str(app.data((f"key={key}",)).members["key"]))
     given = app.data(data).members
     with app.client() as client:
-        wrapped = _wrapped(client, mount, secret)
+        wrapped = _wrap_key(client, mount, secret)
         client.logical.write(f"{mount}/keys/{name}/{operation}", {**given, "ciphertext": wrapped})
     app.show({}, lambda: "Imported.")
 
 
-def _wrapped(client: Client, mount: str, secret: bytes) -> str:
-    """The key for nobody but the mount: an AES key under its wrapping key, and the key under that."""
-    library = _Library()
+def _wrap_key(client: Client, mount: str, secret: bytes) -> str:
+    """Wrap the key with a fresh AES key, which is itself encrypted to the mount's RSA wrapping key."""
+    library = _Cryptography()
     hashes, padding = library.hashes, library.padding
     pem = str((client.logical.read(f"{mount}/wrapping_key").data or {})["public_key"])
     aes_key = secrets.token_bytes(32)
@@ -89,15 +90,15 @@ def _wrapped(client: Client, mount: str, secret: bytes) -> str:
     return base64.b64encode(sealed + library.keywrap.aes_key_wrap_with_padding(aes_key, secret)).decode()
 
 
-class _Library:
-    """What is used of `cryptography`, which the client does not need otherwise."""
+class _Cryptography:
+    """Lazy imports from `cryptography`, which the client does not otherwise need."""
 
     def __init__(self) -> None:
         try:
             from cryptography.hazmat.primitives import hashes, keywrap, serialization
             from cryptography.hazmat.primitives.asymmetric import padding
         except ImportError:
-            raise LocalError("this needs the Python package cryptography: install it beside this command.") from None
+            raise LocalError("importing keys requires the cryptography package: pip install cryptography.") from None
         self.hashes: Any = hashes
         self.keywrap: Any = keywrap
         self.serialization: Any = serialization
@@ -105,13 +106,13 @@ class _Library:
 
 
 def _read(text: str) -> bytes:
-    """The key as it is to be wrapped. Raises LocalError, which never shows it."""
+    """Decode a PEM or base64 key into the bytes to wrap. Raises LocalError, which never contains the key."""
     if "-----BEGIN" in text:
-        serialization = _Library().serialization
+        serialization = _Cryptography().serialization
         try:
             loaded = serialization.load_pem_private_key(text.encode(), None)
         except (ValueError, TypeError):
-            raise LocalError("the key is no private key in PEM without a password.", field="key") from None
+            raise LocalError("the key is not an unencrypted PEM private key.", field="key") from None
         der: bytes = loaded.private_bytes(
             serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )

@@ -1,4 +1,4 @@
-"""`holdfast unwrap`: have a wrapped answer, once."""
+"""`holdfast unwrap`: retrieves a wrapped response."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from holdfast.client.config import checked_token
 @field_option
 @pass_app
 def unwrap(app: App, named: str | None, field: str) -> None:
-    """Have what is kept under a wrapping token. It can be had once.
+    """Unwrap a wrapped response.
 
-    The wrapping token is the argument, or a line on standard input (-), or else the token in use.
+    A wrapping token can be used once. Pass it as the argument, or pass - to read it from standard input. The default is
+    the current token.
 
     \b
     Examples:
@@ -28,5 +29,5 @@ def unwrap(app: App, named: str | None, field: str) -> None:
     own = app.config(wrap_ttl_s=0).token
     alone = not given or not own or given == own
     with app.client(wrap_ttl_s=0, **({"token": given} if given and alone else {})) as client:
-        answer = client.logical.write("sys/wrapping/unwrap", None if alone else {"token": given})
-    show_answer(app, answer, field)
+        response = client.logical.write("sys/wrapping/unwrap", None if alone else {"token": given})
+    show_answer(app, response, field)

@@ -1,4 +1,4 @@
-"""YAML that every parser reads alike, whether it knows the rules of version 1.1 or those of 1.2."""
+"""YAML output that YAML 1.1 and 1.2 parsers read identically."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from holdfast.common.json_codec import SpelledFloat
 _OTHER = re.compile(
     r"[-+]?(\.\d|\d)[\d_.,:xXoObBeEa-fA-F+-]*|[-+]?\.(inf|nan)|y|n|yes|no|on|off|true|false|null|~", re.IGNORECASE
 )
-"""Text that some parser takes for a number, a date, a truth value or nothing. PyYAML quotes what it would itself."""
+"""Strings that some parser would read as a number, date, boolean or null. PyYAML quotes only those that it would."""
 
 
 class _Dumper(yaml.SafeDumper):
-    """Quotes text that looks like something else."""
+    """Quotes strings that could be read as another type."""
 
 
 def _text(dumper: _Dumper, value: str) -> yaml.ScalarNode:
@@ -33,5 +33,5 @@ _Dumper.add_representer(SpelledFloat, _number)
 
 
 def dump(value: Any) -> str:
-    """`value` in the order of its members."""
+    """Serialize `value` as YAML, preserving key order."""
     return str(yaml.dump(value, Dumper=_Dumper, sort_keys=False, allow_unicode=True, default_flow_style=False))

@@ -54,11 +54,11 @@ class AutopilotServer(_message.Message):
     voter: _builtins.bool
     healthy: _builtins.bool
     last_index: _builtins.int
-    """Entries up to here are known to be durable on it, and the term of the last of them; 0 when not known."""
+    """The index and term of the last entry known to be durable on the member; 0 if unknown."""
     last_term: _builtins.int
     @_builtins.property
     def stable(self) -> _duration_pb2.Duration:
-        """For how long it has been as healthy as it is, in the present leader's term."""
+        """How long the member's health has been unchanged, within the current leader's term."""
 
     @_builtins.property
     def last_contact(self) -> _duration_pb2.Duration: ...
@@ -93,7 +93,7 @@ class GetAutopilotStateResponse(_message.Message):
     VOTERS_FIELD_NUMBER: _builtins.int
     SERVERS_FIELD_NUMBER: _builtins.int
     healthy: _builtins.bool
-    """Every member is healthy."""
+    """Whether every member is healthy."""
     failure_tolerance: _builtins.int
     """How many healthy voters could fail without loss of quorum."""
     leader: _builtins.str
@@ -129,8 +129,8 @@ class AutopilotConfiguration(_message.Message):
     LAST_CONTACT_THRESHOLD_FIELD_NUMBER: _builtins.int
     MAX_TRAILING_LOGS_FIELD_NUMBER: _builtins.int
     cleanup_dead_servers: _builtins.bool
-    """Whether members that are dead for dead_server_last_contact_threshold (24h, at least 1m) are removed, as long as
-    min_quorum voters are left (at least 3 when cleanup_dead_servers is on).
+    """Whether to remove members after dead_server_last_contact_threshold without contact (default 24h, at least 1m), as
+    long as min_quorum voters remain (at least 3 if cleanup_dead_servers is set).
     """
     min_quorum: _builtins.int
     max_trailing_logs: _builtins.int
@@ -138,11 +138,13 @@ class AutopilotConfiguration(_message.Message):
     def dead_server_last_contact_threshold(self) -> _duration_pb2.Duration: ...
     @_builtins.property
     def server_stabilization_time(self) -> _duration_pb2.Duration:
-        """How long a new member must have been healthy before it votes (10s)."""
+        """How long a new member must be healthy before it becomes a voter (default 10s)."""
 
     @_builtins.property
     def last_contact_threshold(self) -> _duration_pb2.Duration:
-        """A member that was not heard for longer (10s), or whose log is further behind (1000 entries), is not healthy."""
+        """A member is unhealthy after this long without contact (default 10s), or if its log lags by more than
+        max_trailing_logs entries (default 1000).
+        """
 
     def __init__(
         self,

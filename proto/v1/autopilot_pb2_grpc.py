@@ -31,7 +31,8 @@ if _version_not_supported:
 
 
 class AutopilotServiceStub(object):
-    """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path.
+    """Member health as seen by the leader, and automatic membership changes. Every call needs a token with `sudo` on the
+    path.
     """
 
     def __init__(self, channel):
@@ -58,7 +59,8 @@ class AutopilotServiceStub(object):
 
 
 class AutopilotServiceServicer(object):
-    """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path.
+    """Member health as seen by the leader, and automatic membership changes. Every call needs a token with `sudo` on the
+    path.
     """
 
     def GetAutopilotState(self, request, context):
@@ -74,7 +76,7 @@ class AutopilotServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def SetAutopilotConfiguration(self, request, context):
-        """Changes what is set in the request and leaves the rest as it is.
+        """Updates the fields that are set in the request, and leaves the others unchanged.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -107,7 +109,8 @@ def add_AutopilotServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class AutopilotService(object):
-    """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path.
+    """Member health as seen by the leader, and automatic membership changes. Every call needs a token with `sudo` on the
+    path.
     """
 
     @staticmethod

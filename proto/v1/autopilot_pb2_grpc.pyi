@@ -27,7 +27,9 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class AutopilotServiceStub:
-    """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path."""
+    """Member health as seen by the leader, and automatic membership changes. Every call needs a token with `sudo` on the
+    path.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -36,20 +38,24 @@ class AutopilotServiceStub:
     GetAutopilotState: _grpc.UnaryUnaryMultiCallable[_autopilot_pb2.GetAutopilotStateRequest, _autopilot_pb2.GetAutopilotStateResponse]
     GetAutopilotConfiguration: _grpc.UnaryUnaryMultiCallable[_autopilot_pb2.GetAutopilotConfigurationRequest, _autopilot_pb2.GetAutopilotConfigurationResponse]
     SetAutopilotConfiguration: _grpc.UnaryUnaryMultiCallable[_autopilot_pb2.SetAutopilotConfigurationRequest, _autopilot_pb2.SetAutopilotConfigurationResponse]
-    """Changes what is set in the request and leaves the rest as it is."""
+    """Updates the fields that are set in the request, and leaves the others unchanged."""
 
 @_typing.type_check_only
 class AutopilotServiceAsyncStub(AutopilotServiceStub):
-    """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path."""
+    """Member health as seen by the leader, and automatic membership changes. Every call needs a token with `sudo` on the
+    path.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetAutopilotState: _aio.UnaryUnaryMultiCallable[_autopilot_pb2.GetAutopilotStateRequest, _autopilot_pb2.GetAutopilotStateResponse]  # type: ignore[assignment]
     GetAutopilotConfiguration: _aio.UnaryUnaryMultiCallable[_autopilot_pb2.GetAutopilotConfigurationRequest, _autopilot_pb2.GetAutopilotConfigurationResponse]  # type: ignore[assignment]
     SetAutopilotConfiguration: _aio.UnaryUnaryMultiCallable[_autopilot_pb2.SetAutopilotConfigurationRequest, _autopilot_pb2.SetAutopilotConfigurationResponse]  # type: ignore[assignment]
-    """Changes what is set in the request and leaves the rest as it is."""
+    """Updates the fields that are set in the request, and leaves the others unchanged."""
 
 class AutopilotServiceServicer(metaclass=_abc_1.ABCMeta):
-    """How the leader sees its members' health, and what it does about it. Every call needs a token with `sudo` on the path."""
+    """Member health as seen by the leader, and automatic membership changes. Every call needs a token with `sudo` on the
+    path.
+    """
 
     @_abc_1.abstractmethod
     def GetAutopilotState(
@@ -71,6 +77,6 @@ class AutopilotServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _autopilot_pb2.SetAutopilotConfigurationRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_autopilot_pb2.SetAutopilotConfigurationResponse, _abc.Awaitable[_autopilot_pb2.SetAutopilotConfigurationResponse]]:
-        """Changes what is set in the request and leaves the rest as it is."""
+        """Updates the fields that are set in the request, and leaves the others unchanged."""
 
 def add_AutopilotServiceServicer_to_server(servicer: AutopilotServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -63,9 +63,9 @@ class RedeemRequest(_message.Message):
     secret: _builtins.bytes
     node_id: _builtins.str
     certificate_request: _builtins.bytes
-    """A PKCS #10 request, DER. Only its public key counts, and that it is signed with it."""
+    """A PKCS #10 CSR in DER. Only its public key and its signature are used."""
     cluster_address: _builtins.str
-    """host:port that other nodes and clients dial."""
+    """The host:port addresses that other nodes and clients connect to."""
     api_address: _builtins.str
     def __init__(
         self,
@@ -95,7 +95,7 @@ class RedeemResponse(_message.Message):
     certificate: _builtins.bytes
     """PEM."""
     ca_certificate: _builtins.bytes
-    """The CA, or CAs, that nodes know each other by; PEM."""
+    """The CA certificates that authenticate nodes to each other, in PEM."""
     cluster_name: _builtins.str
     index: _builtins.int
     """The log index at which the node became a member."""

@@ -31,8 +31,8 @@ if _version_not_supported:
 
 
 class JoinServiceStub(object):
-    """How a new machine becomes a node with nothing but a join token. Neither call takes a token of Holdfast's: what
-    proves the cluster is the CA's fingerprint in the join token, what proves the machine is its secret.
+    """Adds a new machine to the cluster with only a join token. Neither call needs a client token: the CA fingerprint in
+    the join token authenticates the cluster, and the join token's secret authenticates the machine.
     """
 
     def __init__(self, channel):
@@ -54,19 +54,19 @@ class JoinServiceStub(object):
 
 
 class JoinServiceServicer(object):
-    """How a new machine becomes a node with nothing but a join token. Neither call takes a token of Holdfast's: what
-    proves the cluster is the CA's fingerprint in the join token, what proves the machine is its secret.
+    """Adds a new machine to the cluster with only a join token. Neither call needs a client token: the CA fingerprint in
+    the join token authenticates the cluster, and the join token's secret authenticates the machine.
     """
 
     def CaCertificate(self, request, context):
-        """The CA that signed this node's certificate. Whoever asks compares it with the fingerprint that it was given.
+        """Returns the CA that signed this node's certificate. The caller must compare it with the join token's fingerprint.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Redeem(self, request, context):
-        """Redeems a join token, once: signs the new node's certificate and adds it to the cluster as a learner.
+        """Redeems a single-use join token: signs the new node's certificate and adds the node to the cluster as a learner.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -94,8 +94,8 @@ def add_JoinServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class JoinService(object):
-    """How a new machine becomes a node with nothing but a join token. Neither call takes a token of Holdfast's: what
-    proves the cluster is the CA's fingerprint in the join token, what proves the machine is its secret.
+    """Adds a new machine to the cluster with only a join token. Neither call needs a client token: the CA fingerprint in
+    the join token authenticates the cluster, and the join token's secret authenticates the machine.
     """
 
     @staticmethod

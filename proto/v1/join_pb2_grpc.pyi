@@ -27,8 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class JoinServiceStub:
-    """How a new machine becomes a node with nothing but a join token. Neither call takes a token of Holdfast's: what
-    proves the cluster is the CA's fingerprint in the join token, what proves the machine is its secret.
+    """Adds a new machine to the cluster with only a join token. Neither call needs a client token: the CA fingerprint in
+    the join token authenticates the cluster, and the join token's secret authenticates the machine.
     """
 
     @_typing.overload
@@ -36,25 +36,25 @@ class JoinServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> JoinServiceAsyncStub: ...
     CaCertificate: _grpc.UnaryUnaryMultiCallable[_join_pb2.CaCertificateRequest, _join_pb2.CaCertificateResponse]
-    """The CA that signed this node's certificate. Whoever asks compares it with the fingerprint that it was given."""
+    """Returns the CA that signed this node's certificate. The caller must compare it with the join token's fingerprint."""
     Redeem: _grpc.UnaryUnaryMultiCallable[_join_pb2.RedeemRequest, _join_pb2.RedeemResponse]
-    """Redeems a join token, once: signs the new node's certificate and adds it to the cluster as a learner."""
+    """Redeems a single-use join token: signs the new node's certificate and adds the node to the cluster as a learner."""
 
 @_typing.type_check_only
 class JoinServiceAsyncStub(JoinServiceStub):
-    """How a new machine becomes a node with nothing but a join token. Neither call takes a token of Holdfast's: what
-    proves the cluster is the CA's fingerprint in the join token, what proves the machine is its secret.
+    """Adds a new machine to the cluster with only a join token. Neither call needs a client token: the CA fingerprint in
+    the join token authenticates the cluster, and the join token's secret authenticates the machine.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     CaCertificate: _aio.UnaryUnaryMultiCallable[_join_pb2.CaCertificateRequest, _join_pb2.CaCertificateResponse]  # type: ignore[assignment]
-    """The CA that signed this node's certificate. Whoever asks compares it with the fingerprint that it was given."""
+    """Returns the CA that signed this node's certificate. The caller must compare it with the join token's fingerprint."""
     Redeem: _aio.UnaryUnaryMultiCallable[_join_pb2.RedeemRequest, _join_pb2.RedeemResponse]  # type: ignore[assignment]
-    """Redeems a join token, once: signs the new node's certificate and adds it to the cluster as a learner."""
+    """Redeems a single-use join token: signs the new node's certificate and adds the node to the cluster as a learner."""
 
 class JoinServiceServicer(metaclass=_abc_1.ABCMeta):
-    """How a new machine becomes a node with nothing but a join token. Neither call takes a token of Holdfast's: what
-    proves the cluster is the CA's fingerprint in the join token, what proves the machine is its secret.
+    """Adds a new machine to the cluster with only a join token. Neither call needs a client token: the CA fingerprint in
+    the join token authenticates the cluster, and the join token's secret authenticates the machine.
     """
 
     @_abc_1.abstractmethod
@@ -63,7 +63,7 @@ class JoinServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _join_pb2.CaCertificateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_join_pb2.CaCertificateResponse, _abc.Awaitable[_join_pb2.CaCertificateResponse]]:
-        """The CA that signed this node's certificate. Whoever asks compares it with the fingerprint that it was given."""
+        """Returns the CA that signed this node's certificate. The caller must compare it with the join token's fingerprint."""
 
     @_abc_1.abstractmethod
     def Redeem(
@@ -71,6 +71,6 @@ class JoinServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _join_pb2.RedeemRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_join_pb2.RedeemResponse, _abc.Awaitable[_join_pb2.RedeemResponse]]:
-        """Redeems a join token, once: signs the new node's certificate and adds it to the cluster as a learner."""
+        """Redeems a single-use join token: signs the new node's certificate and adds the node to the cluster as a learner."""
 
 def add_JoinServiceServicer_to_server(servicer: JoinServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -32,16 +32,18 @@ class RekeyInitRequest(_message.Message):
     secret_shares: _builtins.int
     """1 to 255; 0 means 5."""
     secret_threshold: _builtins.int
-    """1 (with one share) or 2 to `secret_shares`; 0 means 3, or all the shares where there are fewer."""
+    """2 to `secret_shares`, or 1 with a single share. 0 means 3, or `secret_shares` if that is smaller."""
     skip_verification: _builtins.bool
-    """Put the new shares in force at once, without having seen them work. An answer that is lost then is a lost set."""
+    """Activate the new shares without verification. If the response is then lost, so are the shares."""
     @_builtins.property
     def pgp_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """One for each share, ASCII-armored or base64: the shares are handed out encrypted."""
+        """PGP public keys to encrypt the shares to, one per share, ASCII-armored or base64."""
 
     @_builtins.property
     def age_recipients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """One for each share, "age1..." or an SSH public key. Not together with `pgp_keys`."""
+        """age recipients to encrypt the shares to, one per share: "age1..." or an SSH public key. Cannot be combined with
+        `pgp_keys`.
+        """
 
     def __init__(
         self,
@@ -76,20 +78,20 @@ class RekeyState(_message.Message):
     RECIPIENTS_FIELD_NUMBER: _builtins.int
     FINGERPRINTS_FIELD_NUMBER: _builtins.int
     set_id: _builtins.str
-    """The set of shares that is in force, and its threshold."""
+    """The ID of the active set of shares, and its threshold."""
     required: _builtins.int
     nonce: _builtins.str
-    """Names the rekey under way; empty when none is. What follows is then unset."""
+    """Identifies the rekey in progress. If there is none, this and all following fields are unset."""
     secret_shares: _builtins.int
     secret_threshold: _builtins.int
     progress: _builtins.int
-    """Current shares given since this leader leads."""
+    """The number of current shares submitted to this leader."""
     verification_required: _builtins.bool
     verification_nonce: _builtins.str
-    """Names the verification under way: the new shares were handed out."""
+    """Identifies the verification in progress. Set once the new shares have been returned."""
     verification_progress: _builtins.int
     recipients: _builtins.str
-    """"pgp" or "age" when the new shares are handed out encrypted."""
+    """"pgp" or "age" if the new shares are returned encrypted."""
     @_builtins.property
     def fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -128,17 +130,17 @@ class NewShares(_message.Message):
         IN_FORCE_UNSPECIFIED: NewShares._InForce.ValueType  # 0
         IN_FORCE_YES: NewShares._InForce.ValueType  # 1
         IN_FORCE_PENDING: NewShares._InForce.ValueType  # 2
-        """Until they are verified, the old ones are."""
+        """The old shares remain active until the new shares are verified."""
         IN_FORCE_UNKNOWN: NewShares._InForce.ValueType  # 3
-        """It cannot be found out now: keep both sets and ask for the status."""
+        """The outcome is unknown: keep both sets and call RekeyStatus."""
 
     class InForce(_InForce, metaclass=_InForceEnumTypeWrapper): ...
     IN_FORCE_UNSPECIFIED: NewShares.InForce.ValueType  # 0
     IN_FORCE_YES: NewShares.InForce.ValueType  # 1
     IN_FORCE_PENDING: NewShares.InForce.ValueType  # 2
-    """Until they are verified, the old ones are."""
+    """The old shares remain active until the new shares are verified."""
     IN_FORCE_UNKNOWN: NewShares.InForce.ValueType  # 3
-    """It cannot be found out now: keep both sets and ask for the status."""
+    """The outcome is unknown: keep both sets and call RekeyStatus."""
 
     SHARES_FIELD_NUMBER: _builtins.int
     SET_ID_FIELD_NUMBER: _builtins.int
@@ -152,11 +154,11 @@ class NewShares(_message.Message):
     verification_nonce: _builtins.str
     @_builtins.property
     def shares(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Each is one line of printable ASCII, or an ASCII-armored message that holds it."""
+        """Each share is one line of printable ASCII, or an ASCII-armored message that contains it."""
 
     @_builtins.property
     def fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Of the recipients, in the order of the shares."""
+        """The recipients' fingerprints, in the order of the shares."""
 
     def __init__(
         self,
@@ -309,7 +311,7 @@ class RekeyVerifyResponse(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     COMPLETE_FIELD_NUMBER: _builtins.int
     complete: _builtins.bool
-    """The new shares are in force."""
+    """Whether the new shares are now active."""
     @_builtins.property
     def state(self) -> Global___RekeyState: ...
     def __init__(
@@ -374,7 +376,7 @@ class RekeyRecoverRequest(_message.Message):
     nonce: _builtins.str
     """The rekey's nonce."""
     provider: _builtins.str
-    """The name of the unseal provider."""
+    """The name of the auto-unseal provider."""
     def __init__(
         self,
         *,
@@ -416,7 +418,7 @@ class GenerateRootInitRequest(_message.Message):
     OTP_FIELD_NUMBER: _builtins.int
     PGP_KEY_FIELD_NUMBER: _builtins.int
     otp: _builtins.str
-    """As long as a token, printable ASCII; empty to have one made."""
+    """The one-time password: printable ASCII, as long as a token. If empty, one is generated."""
     pgp_key: _builtins.str
     """Encrypt the token to this OpenPGP key instead."""
     def __init__(
@@ -444,11 +446,11 @@ class GenerateRootState(_message.Message):
     OTP_LENGTH_FIELD_NUMBER: _builtins.int
     required: _builtins.int
     nonce: _builtins.str
-    """Names the generation under way; empty when none is."""
+    """Identifies the generation in progress; empty if there is none."""
     progress: _builtins.int
     pgp_fingerprint: _builtins.str
     otp_length: _builtins.int
-    """How long an OTP is, in characters."""
+    """The required OTP length, in characters."""
     def __init__(
         self,
         *,
@@ -473,7 +475,7 @@ class GenerateRootInitResponse(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     OTP_FIELD_NUMBER: _builtins.int
     otp: _builtins.str
-    """The OTP that was made, in this answer only; empty when one was given."""
+    """The generated OTP, returned only in this response. Empty if the request supplied one."""
     @_builtins.property
     def state(self) -> Global___GenerateRootState: ...
     def __init__(
@@ -623,13 +625,13 @@ class KeyState(_message.Message):
     term: _builtins.int
     """The active key term."""
     encryptions: _builtins.int
-    """How many encryptions were reserved under the term by all nodes: at least as many as there were."""
+    """The number of encryptions that all nodes reserved under this term, an upper bound on those performed."""
     terms: _builtins.int
-    """How many terms the keyring holds, and the oldest."""
+    """The number of terms in the keyring, and the oldest term."""
     oldest_term: _builtins.int
     @_builtins.property
     def install_time(self) -> _timestamp_pb2.Timestamp:
-        """Unset when it is not known."""
+        """Unset if unknown."""
 
     @_builtins.property
     def policy(self) -> Global___RotationPolicy: ...
@@ -666,11 +668,11 @@ class RotationPolicy(_message.Message):
     RATE_FIELD_NUMBER: _builtins.int
     KEEP_TERMS_FIELD_NUMBER: _builtins.int
     interval_seconds: _builtins.int
-    """0: no rotation by age."""
+    """0 disables rotation by age."""
     max_encryptions: _builtins.int
     reencrypt: _builtins.bool
     rate: _builtins.int
-    """Records a second."""
+    """The maximum number of records re-encrypted per second."""
     keep_terms: _builtins.int
     def __init__(
         self,
@@ -700,7 +702,7 @@ class Reencryption(_message.Message):
     START_TIME_FIELD_NUMBER: _builtins.int
     FINISH_TIME_FIELD_NUMBER: _builtins.int
     target_term: _builtins.int
-    """Everything is brought to this term or a later one."""
+    """All records are re-encrypted to this term or a later one."""
     finished: _builtins.bool
     scanned: _builtins.int
     rewritten: _builtins.int

@@ -31,10 +31,10 @@ if _version_not_supported:
 
 
 class KeysServiceStub(object):
-    """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
+    """Key management. Any node accepts these calls, and the unsealed leader executes them.
 
-    Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
-    GenerateRoot need none either. All others need a token with `sudo` on the path.
+    Submitting a key share needs no token, because a threshold of shares is more powerful than any token. RekeyStatus and
+    the GenerateRoot calls need none either. All other calls need a token with `sudo` on the path.
     """
 
     def __init__(self, channel):
@@ -111,14 +111,14 @@ class KeysServiceStub(object):
 
 
 class KeysServiceServicer(object):
-    """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
+    """Key management. Any node accepts these calls, and the unsealed leader executes them.
 
-    Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
-    GenerateRoot need none either. All others need a token with `sudo` on the path.
+    Submitting a key share needs no token, because a threshold of shares is more powerful than any token. RekeyStatus and
+    the GenerateRoot calls need none either. All other calls need a token with `sudo` on the path.
     """
 
     def RekeyInit(self, request, context):
-        """Begins a rekey: new shares over the same root key.
+        """Starts a rekey, which generates new key shares for the same root key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -131,35 +131,36 @@ class KeysServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RekeyUpdate(self, request, context):
-        """Gives one of the shares in force. The answer to the one that reaches the threshold holds the new shares, once.
+        """Submits a current key share. The response that reaches the threshold contains the only copy of the new shares.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RekeyVerify(self, request, context):
-        """Gives one of the new shares. The one that reaches the new threshold puts them in force.
+        """Submits a new key share. The new shares become active when their threshold is reached.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RekeyCancel(self, request, context):
-        """Ends a rekey, or with `verification` begins its verification anew. The shares in force stay in force.
+        """Cancels a rekey or, with `verification`, restarts its verification. The current shares remain valid.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RekeyRecover(self, request, context):
-        """Makes the new shares of a rekey under way without the current ones, with the root key that an unseal provider opens.
+        """Generates the new shares of the rekey in progress without the current shares, by having an auto-unseal provider
+        unwrap the root key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GenerateRootInit(self, request, context):
-        """Begins the generation of a root token by a threshold of shares.
+        """Starts root token generation, which requires a threshold of key shares.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -172,7 +173,7 @@ class KeysServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GenerateRootUpdate(self, request, context):
-        """Gives a share. The answer to the one that reaches the threshold holds the encoded token, once.
+        """Submits a key share. The response that reaches the threshold contains the only copy of the encoded token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -185,7 +186,7 @@ class KeysServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Rotate(self, request, context):
-        """Makes a new key term, which encrypts from then on.
+        """Rotates the data encryption key. New writes use the new key term.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -198,7 +199,7 @@ class KeysServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ConfigureRotation(self, request, context):
-        """Changes when the keyring rotates by itself and what becomes of old terms; what is unset stays as it is.
+        """Configures automatic rotation and the retention of old key terms. Unset fields are unchanged.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -281,10 +282,10 @@ def add_KeysServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class KeysService(object):
-    """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
+    """Key management. Any node accepts these calls, and the unsealed leader executes them.
 
-    Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
-    GenerateRoot need none either. All others need a token with `sudo` on the path.
+    Submitting a key share needs no token, because a threshold of shares is more powerful than any token. RekeyStatus and
+    the GenerateRoot calls need none either. All other calls need a token with `sudo` on the path.
     """
 
     @staticmethod

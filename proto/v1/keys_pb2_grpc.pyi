@@ -27,10 +27,10 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class KeysServiceStub:
-    """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
+    """Key management. Any node accepts these calls, and the unsealed leader executes them.
 
-    Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
-    GenerateRoot need none either. All others need a token with `sudo` on the path.
+    Submitting a key share needs no token, because a threshold of shares is more powerful than any token. RekeyStatus and
+    the GenerateRoot calls need none either. All other calls need a token with `sudo` on the path.
     """
 
     @_typing.overload
@@ -38,65 +38,69 @@ class KeysServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> KeysServiceAsyncStub: ...
     RekeyInit: _grpc.UnaryUnaryMultiCallable[_keys_pb2.RekeyInitRequest, _keys_pb2.RekeyInitResponse]
-    """Begins a rekey: new shares over the same root key."""
+    """Starts a rekey, which generates new key shares for the same root key."""
     RekeyStatus: _grpc.UnaryUnaryMultiCallable[_keys_pb2.RekeyStatusRequest, _keys_pb2.RekeyStatusResponse]
     RekeyUpdate: _grpc.UnaryUnaryMultiCallable[_keys_pb2.RekeyUpdateRequest, _keys_pb2.RekeyUpdateResponse]
-    """Gives one of the shares in force. The answer to the one that reaches the threshold holds the new shares, once."""
+    """Submits a current key share. The response that reaches the threshold contains the only copy of the new shares."""
     RekeyVerify: _grpc.UnaryUnaryMultiCallable[_keys_pb2.RekeyVerifyRequest, _keys_pb2.RekeyVerifyResponse]
-    """Gives one of the new shares. The one that reaches the new threshold puts them in force."""
+    """Submits a new key share. The new shares become active when their threshold is reached."""
     RekeyCancel: _grpc.UnaryUnaryMultiCallable[_keys_pb2.RekeyCancelRequest, _keys_pb2.RekeyCancelResponse]
-    """Ends a rekey, or with `verification` begins its verification anew. The shares in force stay in force."""
+    """Cancels a rekey or, with `verification`, restarts its verification. The current shares remain valid."""
     RekeyRecover: _grpc.UnaryUnaryMultiCallable[_keys_pb2.RekeyRecoverRequest, _keys_pb2.RekeyRecoverResponse]
-    """Makes the new shares of a rekey under way without the current ones, with the root key that an unseal provider opens."""
+    """Generates the new shares of the rekey in progress without the current shares, by having an auto-unseal provider
+    unwrap the root key.
+    """
     GenerateRootInit: _grpc.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootInitRequest, _keys_pb2.GenerateRootInitResponse]
-    """Begins the generation of a root token by a threshold of shares."""
+    """Starts root token generation, which requires a threshold of key shares."""
     GenerateRootStatus: _grpc.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootStatusRequest, _keys_pb2.GenerateRootStatusResponse]
     GenerateRootUpdate: _grpc.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootUpdateRequest, _keys_pb2.GenerateRootUpdateResponse]
-    """Gives a share. The answer to the one that reaches the threshold holds the encoded token, once."""
+    """Submits a key share. The response that reaches the threshold contains the only copy of the encoded token."""
     GenerateRootCancel: _grpc.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootCancelRequest, _keys_pb2.GenerateRootCancelResponse]
     Rotate: _grpc.UnaryUnaryMultiCallable[_keys_pb2.RotateRequest, _keys_pb2.RotateResponse]
-    """Makes a new key term, which encrypts from then on."""
+    """Rotates the data encryption key. New writes use the new key term."""
     KeyStatus: _grpc.UnaryUnaryMultiCallable[_keys_pb2.KeyStatusRequest, _keys_pb2.KeyStatusResponse]
     ConfigureRotation: _grpc.UnaryUnaryMultiCallable[_keys_pb2.ConfigureRotationRequest, _keys_pb2.ConfigureRotationResponse]
-    """Changes when the keyring rotates by itself and what becomes of old terms; what is unset stays as it is."""
+    """Configures automatic rotation and the retention of old key terms. Unset fields are unchanged."""
 
 @_typing.type_check_only
 class KeysServiceAsyncStub(KeysServiceStub):
-    """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
+    """Key management. Any node accepts these calls, and the unsealed leader executes them.
 
-    Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
-    GenerateRoot need none either. All others need a token with `sudo` on the path.
+    Submitting a key share needs no token, because a threshold of shares is more powerful than any token. RekeyStatus and
+    the GenerateRoot calls need none either. All other calls need a token with `sudo` on the path.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     RekeyInit: _aio.UnaryUnaryMultiCallable[_keys_pb2.RekeyInitRequest, _keys_pb2.RekeyInitResponse]  # type: ignore[assignment]
-    """Begins a rekey: new shares over the same root key."""
+    """Starts a rekey, which generates new key shares for the same root key."""
     RekeyStatus: _aio.UnaryUnaryMultiCallable[_keys_pb2.RekeyStatusRequest, _keys_pb2.RekeyStatusResponse]  # type: ignore[assignment]
     RekeyUpdate: _aio.UnaryUnaryMultiCallable[_keys_pb2.RekeyUpdateRequest, _keys_pb2.RekeyUpdateResponse]  # type: ignore[assignment]
-    """Gives one of the shares in force. The answer to the one that reaches the threshold holds the new shares, once."""
+    """Submits a current key share. The response that reaches the threshold contains the only copy of the new shares."""
     RekeyVerify: _aio.UnaryUnaryMultiCallable[_keys_pb2.RekeyVerifyRequest, _keys_pb2.RekeyVerifyResponse]  # type: ignore[assignment]
-    """Gives one of the new shares. The one that reaches the new threshold puts them in force."""
+    """Submits a new key share. The new shares become active when their threshold is reached."""
     RekeyCancel: _aio.UnaryUnaryMultiCallable[_keys_pb2.RekeyCancelRequest, _keys_pb2.RekeyCancelResponse]  # type: ignore[assignment]
-    """Ends a rekey, or with `verification` begins its verification anew. The shares in force stay in force."""
+    """Cancels a rekey or, with `verification`, restarts its verification. The current shares remain valid."""
     RekeyRecover: _aio.UnaryUnaryMultiCallable[_keys_pb2.RekeyRecoverRequest, _keys_pb2.RekeyRecoverResponse]  # type: ignore[assignment]
-    """Makes the new shares of a rekey under way without the current ones, with the root key that an unseal provider opens."""
+    """Generates the new shares of the rekey in progress without the current shares, by having an auto-unseal provider
+    unwrap the root key.
+    """
     GenerateRootInit: _aio.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootInitRequest, _keys_pb2.GenerateRootInitResponse]  # type: ignore[assignment]
-    """Begins the generation of a root token by a threshold of shares."""
+    """Starts root token generation, which requires a threshold of key shares."""
     GenerateRootStatus: _aio.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootStatusRequest, _keys_pb2.GenerateRootStatusResponse]  # type: ignore[assignment]
     GenerateRootUpdate: _aio.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootUpdateRequest, _keys_pb2.GenerateRootUpdateResponse]  # type: ignore[assignment]
-    """Gives a share. The answer to the one that reaches the threshold holds the encoded token, once."""
+    """Submits a key share. The response that reaches the threshold contains the only copy of the encoded token."""
     GenerateRootCancel: _aio.UnaryUnaryMultiCallable[_keys_pb2.GenerateRootCancelRequest, _keys_pb2.GenerateRootCancelResponse]  # type: ignore[assignment]
     Rotate: _aio.UnaryUnaryMultiCallable[_keys_pb2.RotateRequest, _keys_pb2.RotateResponse]  # type: ignore[assignment]
-    """Makes a new key term, which encrypts from then on."""
+    """Rotates the data encryption key. New writes use the new key term."""
     KeyStatus: _aio.UnaryUnaryMultiCallable[_keys_pb2.KeyStatusRequest, _keys_pb2.KeyStatusResponse]  # type: ignore[assignment]
     ConfigureRotation: _aio.UnaryUnaryMultiCallable[_keys_pb2.ConfigureRotationRequest, _keys_pb2.ConfigureRotationResponse]  # type: ignore[assignment]
-    """Changes when the keyring rotates by itself and what becomes of old terms; what is unset stays as it is."""
+    """Configures automatic rotation and the retention of old key terms. Unset fields are unchanged."""
 
 class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Operations on the cluster's keys. Any node takes the calls; the leader, unsealed, carries them out.
+    """Key management. Any node accepts these calls, and the unsealed leader executes them.
 
-    Giving shares needs no token, because a threshold of them is worth more than any; RekeyStatus and the calls of
-    GenerateRoot need none either. All others need a token with `sudo` on the path.
+    Submitting a key share needs no token, because a threshold of shares is more powerful than any token. RekeyStatus and
+    the GenerateRoot calls need none either. All other calls need a token with `sudo` on the path.
     """
 
     @_abc_1.abstractmethod
@@ -105,7 +109,7 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.RekeyInitRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.RekeyInitResponse, _abc.Awaitable[_keys_pb2.RekeyInitResponse]]:
-        """Begins a rekey: new shares over the same root key."""
+        """Starts a rekey, which generates new key shares for the same root key."""
 
     @_abc_1.abstractmethod
     def RekeyStatus(
@@ -120,7 +124,7 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.RekeyUpdateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.RekeyUpdateResponse, _abc.Awaitable[_keys_pb2.RekeyUpdateResponse]]:
-        """Gives one of the shares in force. The answer to the one that reaches the threshold holds the new shares, once."""
+        """Submits a current key share. The response that reaches the threshold contains the only copy of the new shares."""
 
     @_abc_1.abstractmethod
     def RekeyVerify(
@@ -128,7 +132,7 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.RekeyVerifyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.RekeyVerifyResponse, _abc.Awaitable[_keys_pb2.RekeyVerifyResponse]]:
-        """Gives one of the new shares. The one that reaches the new threshold puts them in force."""
+        """Submits a new key share. The new shares become active when their threshold is reached."""
 
     @_abc_1.abstractmethod
     def RekeyCancel(
@@ -136,7 +140,7 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.RekeyCancelRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.RekeyCancelResponse, _abc.Awaitable[_keys_pb2.RekeyCancelResponse]]:
-        """Ends a rekey, or with `verification` begins its verification anew. The shares in force stay in force."""
+        """Cancels a rekey or, with `verification`, restarts its verification. The current shares remain valid."""
 
     @_abc_1.abstractmethod
     def RekeyRecover(
@@ -144,7 +148,9 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.RekeyRecoverRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.RekeyRecoverResponse, _abc.Awaitable[_keys_pb2.RekeyRecoverResponse]]:
-        """Makes the new shares of a rekey under way without the current ones, with the root key that an unseal provider opens."""
+        """Generates the new shares of the rekey in progress without the current shares, by having an auto-unseal provider
+        unwrap the root key.
+        """
 
     @_abc_1.abstractmethod
     def GenerateRootInit(
@@ -152,7 +158,7 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.GenerateRootInitRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.GenerateRootInitResponse, _abc.Awaitable[_keys_pb2.GenerateRootInitResponse]]:
-        """Begins the generation of a root token by a threshold of shares."""
+        """Starts root token generation, which requires a threshold of key shares."""
 
     @_abc_1.abstractmethod
     def GenerateRootStatus(
@@ -167,7 +173,7 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.GenerateRootUpdateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.GenerateRootUpdateResponse, _abc.Awaitable[_keys_pb2.GenerateRootUpdateResponse]]:
-        """Gives a share. The answer to the one that reaches the threshold holds the encoded token, once."""
+        """Submits a key share. The response that reaches the threshold contains the only copy of the encoded token."""
 
     @_abc_1.abstractmethod
     def GenerateRootCancel(
@@ -182,7 +188,7 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.RotateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.RotateResponse, _abc.Awaitable[_keys_pb2.RotateResponse]]:
-        """Makes a new key term, which encrypts from then on."""
+        """Rotates the data encryption key. New writes use the new key term."""
 
     @_abc_1.abstractmethod
     def KeyStatus(
@@ -197,6 +203,6 @@ class KeysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.ConfigureRotationRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.ConfigureRotationResponse, _abc.Awaitable[_keys_pb2.ConfigureRotationResponse]]:
-        """Changes when the keyring rotates by itself and what becomes of old terms; what is unset stays as it is."""
+        """Configures automatic rotation and the retention of old key terms. Unset fields are unchanged."""
 
 def add_KeysServiceServicer_to_server(servicer: KeysServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -30,13 +30,13 @@ class VersionMetadata(_message.Message):
     DELETION_TIME_FIELD_NUMBER: _builtins.int
     DESTROYED_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Counts from 1."""
+    """Version numbers start at 1."""
     destroyed: _builtins.bool
     @_builtins.property
     def created_time(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
     def deletion_time(self) -> _timestamp_pb2.Timestamp:
-        """Unset while the version is not deleted; in the future when `delete_version_after` is in force."""
+        """Unset unless the version is deleted. In the future if `delete_version_after` applies."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class PutRequest(_message.Message):
     path: _builtins.str
     data: _builtins.bytes
     cas: _builtins.int
-    """Check-and-set: the version that must be the current one; 0 means the secret must not exist."""
+    """Check-and-set: the expected current version. 0 means that the secret must not exist."""
     def __init__(
         self,
         *,
@@ -234,7 +234,7 @@ class BatchGetResponse(_message.Message):
         REASON_FIELD_NUMBER: _builtins.int
         MESSAGE_FIELD_NUMBER: _builtins.int
         reason: _builtins.str
-        """A reason of the error table, such as NOT_FOUND."""
+        """The error's reason code, such as NOT_FOUND."""
         message: _builtins.str
         def __init__(
             self,
@@ -328,15 +328,15 @@ class ListRequest(_message.Message):
     FILTERED_FIELD_NUMBER: _builtins.int
     mount: _builtins.str
     path: _builtins.str
-    """Empty for the top of the mount."""
+    """Empty for the root of the mount."""
     page_size: _builtins.int
     """At most 1,000; 0 means 1,000."""
     page_token: _builtins.str
-    """`next_page_token` of the page before."""
+    """The `next_page_token` of the previous page."""
     recursive: _builtins.bool
-    """The paths of all secrets at any depth, instead of the names directly below."""
+    """List secrets at every depth, not only the direct children."""
     filtered: _builtins.bool
-    """Without the names that the token may neither read nor list below."""
+    """Omit keys that the token can neither read nor list."""
     def __init__(
         self,
         *,
@@ -637,7 +637,9 @@ class WriteMetadataRequest(_message.Message):
     def delete_version_after(self) -> _duration_pb2.Duration: ...
     @_builtins.property
     def custom_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """At most 64 keys of 128 bytes with values of 512 bytes. Replaces the map when `set_custom_metadata` is true."""
+        """At most 64 entries, with keys up to 128 bytes and values up to 512 bytes. Replaces the existing custom metadata if
+        `set_custom_metadata` is true.
+        """
 
     def __init__(
         self,
@@ -728,18 +730,18 @@ class WatchRequest(_message.Message):
     HEARTBEAT_FIELD_NUMBER: _builtins.int
     mount: _builtins.str
     since_revision: _builtins.int
-    """The last `revision` that was heard, of any node: what has changed since is told first. 0 for none."""
+    """The last `revision` received from any node. Later changes are reported first. 0 starts from now."""
     @_builtins.property
     def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Secrets; each needs the capability to read it. At most 100 paths and folders together."""
+        """The secrets to watch. Each requires the read capability. At most 100 paths and folders in total."""
 
     @_builtins.property
     def folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Everything below these at any depth, "" for the whole mount; each needs the capability to list it."""
+        """The folders to watch recursively; "" is the whole mount. Each requires the list capability."""
 
     @_builtins.property
     def heartbeat(self) -> _duration_pb2.Duration:
-        """How often to hear a heartbeat: 1 to 60 seconds. Unset means 10."""
+        """The heartbeat interval, from 1 to 60 seconds. The default is 10 seconds."""
 
     def __init__(
         self,
@@ -770,28 +772,28 @@ class WatchResponse(_message.Message):
         DESCRIPTOR: _descriptor.EnumDescriptor
         CHANGE_KIND_UNSPECIFIED: WatchResponse._ChangeKind.ValueType  # 0
         CHANGE_KIND_WRITTEN: WatchResponse._ChangeKind.ValueType  # 1
-        """There is a new version."""
+        """A new version was written."""
         CHANGE_KIND_DELETED: WatchResponse._ChangeKind.ValueType  # 2
-        """The current version is deleted, and can be brought back."""
+        """The current version was soft-deleted."""
         CHANGE_KIND_DESTROYED: WatchResponse._ChangeKind.ValueType  # 3
-        """The data of a version is gone for good."""
+        """A version was permanently destroyed."""
         CHANGE_KIND_METADATA: WatchResponse._ChangeKind.ValueType  # 4
-        """Anything else: settings, an older version, a version that was brought back."""
+        """Any other change: to the settings, to an older version, or an undelete."""
 
     class ChangeKind(_ChangeKind, metaclass=_ChangeKindEnumTypeWrapper): ...
     CHANGE_KIND_UNSPECIFIED: WatchResponse.ChangeKind.ValueType  # 0
     CHANGE_KIND_WRITTEN: WatchResponse.ChangeKind.ValueType  # 1
-    """There is a new version."""
+    """A new version was written."""
     CHANGE_KIND_DELETED: WatchResponse.ChangeKind.ValueType  # 2
-    """The current version is deleted, and can be brought back."""
+    """The current version was soft-deleted."""
     CHANGE_KIND_DESTROYED: WatchResponse.ChangeKind.ValueType  # 3
-    """The data of a version is gone for good."""
+    """A version was permanently destroyed."""
     CHANGE_KIND_METADATA: WatchResponse.ChangeKind.ValueType  # 4
-    """Anything else: settings, an older version, a version that was brought back."""
+    """Any other change: to the settings, to an older version, or an undelete."""
 
     @_typing.final
     class Standing(_message.Message):
-        """The first message: every change from now on will be told."""
+        """The first message: the watch is established, and every later change will be reported."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -806,7 +808,7 @@ class WatchResponse(_message.Message):
 
     @_typing.final
     class Change(_message.Message):
-        """A secret has changed. Changes that took effect together are told as one, of the last state."""
+        """A secret changed. Changes that were applied together are reported once, with the final state."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -816,7 +818,7 @@ class WatchResponse(_message.Message):
         path: _builtins.str
         kind: Global___WatchResponse.ChangeKind.ValueType
         version: _builtins.int
-        """The version that `kind` is about; 0 when the secret is gone with all its versions."""
+        """The version that changed, or 0 if the secret was deleted with all its versions."""
         def __init__(
             self,
             *,
@@ -832,8 +834,8 @@ class WatchResponse(_message.Message):
 
     @_typing.final
     class Heartbeat(_message.Message):
-        """Every write acknowledged up to `current_ms` milliseconds after the node received this call has been told. A node
-        that cannot know that sends none.
+        """Every write acknowledged up to `current_ms` milliseconds after the node received this call has been reported. A
+        node that cannot guarantee this sends no heartbeat.
         """
 
         DESCRIPTOR: _descriptor.Descriptor
@@ -853,8 +855,8 @@ class WatchResponse(_message.Message):
 
     @_typing.final
     class Resynchronize(_message.Message):
-        """Changes were left out, since the caller was too slow or the node's state was replaced: anything that is watched may
-        have changed.
+        """Changes were dropped, because the caller was too slow or the node's state was replaced. Any watched secret may have
+        changed.
         """
 
         DESCRIPTOR: _descriptor.Descriptor
@@ -874,7 +876,9 @@ class WatchResponse(_message.Message):
     HEARTBEAT_FIELD_NUMBER: _builtins.int
     RESYNCHRONIZE_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
-    """How far the caller has been told everything; comparable between nodes. 0 after the node lost track of it."""
+    """All changes up to this revision have been reported. Revisions are comparable between nodes. 0 if the node no longer
+    knows the position.
+    """
     @_builtins.property
     def standing(self) -> Global___WatchResponse.Standing: ...
     @_builtins.property

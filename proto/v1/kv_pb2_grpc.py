@@ -31,16 +31,16 @@ if _version_not_supported:
 
 
 class KvServiceStub(object):
-    """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
-    FAILED_PRECONDITION: use LogicalService there.
+    """Versioned secrets, with the semantics of Vault's KV version 2. Any other mount (KV version 1, another engine) returns
+    FAILED_PRECONDITION; use LogicalService for those.
 
-    `mount` names the engine's mount without slashes at its ends; empty means "secret". `path` is relative to the
-    mount. Secret data is a JSON object in UTF-8 (RFC 8259), at most 1 MiB, kept exactly: integers of any size and
-    nested values survive the round trip.
+    `mount` is the engine's mount path without leading or trailing slashes; empty means "secret". `path` is relative to
+    the mount. Secret data is a UTF-8 JSON object (RFC 8259) of at most 1 MiB. It is stored exactly: integers of any size
+    and nested values survive the round trip.
 
-    Metadata read from each call: `x-holdfast-token` (required), `x-holdfast-request-id` and
-    `x-holdfast-request-age-ms` (a write retried under the same id takes effect once), `x-holdfast-consistency`
-    (`linearizable`, the default, or `stale`), `x-holdfast-namespace` or `x-vault-namespace` (the root when not sent).
+    Request metadata: `x-holdfast-token` (required), `x-holdfast-request-id` and `x-holdfast-request-age-ms` (retrying a
+    write with the same ID is idempotent), `x-holdfast-consistency` (`linearizable`, the default, or `stale`), and
+    `x-holdfast-namespace` or `x-vault-namespace` (default: the root namespace).
     """
 
     def __init__(self, channel):
@@ -112,28 +112,28 @@ class KvServiceStub(object):
 
 
 class KvServiceServicer(object):
-    """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
-    FAILED_PRECONDITION: use LogicalService there.
+    """Versioned secrets, with the semantics of Vault's KV version 2. Any other mount (KV version 1, another engine) returns
+    FAILED_PRECONDITION; use LogicalService for those.
 
-    `mount` names the engine's mount without slashes at its ends; empty means "secret". `path` is relative to the
-    mount. Secret data is a JSON object in UTF-8 (RFC 8259), at most 1 MiB, kept exactly: integers of any size and
-    nested values survive the round trip.
+    `mount` is the engine's mount path without leading or trailing slashes; empty means "secret". `path` is relative to
+    the mount. Secret data is a UTF-8 JSON object (RFC 8259) of at most 1 MiB. It is stored exactly: integers of any size
+    and nested values survive the round trip.
 
-    Metadata read from each call: `x-holdfast-token` (required), `x-holdfast-request-id` and
-    `x-holdfast-request-age-ms` (a write retried under the same id takes effect once), `x-holdfast-consistency`
-    (`linearizable`, the default, or `stale`), `x-holdfast-namespace` or `x-vault-namespace` (the root when not sent).
+    Request metadata: `x-holdfast-token` (required), `x-holdfast-request-id` and `x-holdfast-request-age-ms` (retrying a
+    write with the same ID is idempotent), `x-holdfast-consistency` (`linearizable`, the default, or `stale`), and
+    `x-holdfast-namespace` or `x-vault-namespace` (default: the root namespace).
     """
 
     def Put(self, request, context):
-        """Writes a new version. CONFLICT when `cas` is set and is not the current version.
+        """Writes a new version. Returns CONFLICT if `cas` is set and is not the current version.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Get(self, request, context):
-        """Reads a version, by default the current one. NOT_FOUND for a path never written; a deleted or destroyed version
-        is returned without data and with its metadata.
+        """Reads a version, by default the current one. Returns NOT_FOUND if the secret does not exist. A deleted or destroyed
+        version is returned with its metadata but no data.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -154,15 +154,15 @@ class KvServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def List(self, request, context):
-        """Lists the names directly below a path; a name ending in "/" has names below it. Pages are stable but not in
-        alphabetical order, because names are encrypted on disk.
+        """Lists the keys directly under a path; a key that ends in "/" is a folder. The order is stable but not alphabetical,
+        because names are encrypted on disk.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Delete(self, request, context):
-        """Soft-deletes versions, by default the current one; Undelete brings them back.
+        """Soft-deletes versions, by default the current one. Undelete restores them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -175,7 +175,7 @@ class KvServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Destroy(self, request, context):
-        """Removes the data of versions for good.
+        """Permanently destroys the data of versions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -194,15 +194,15 @@ class KvServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteMetadata(self, request, context):
-        """Removes a secret whole: all versions and their metadata.
+        """Permanently deletes a secret with all its versions and metadata.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Watch(self, request, context):
-        """Tells of changes of secrets, never of their data, on any node and until the caller ends it. It ends with the error
-        that a read would get when the token may read no longer, or when the node is sealed.
+        """Streams change notifications, which never contain secret data. Any node serves the call, until the caller cancels
+        it. If the token loses access or the node is sealed, the stream ends with the error that a read would get.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -280,16 +280,16 @@ def add_KvServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class KvService(object):
-    """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
-    FAILED_PRECONDITION: use LogicalService there.
+    """Versioned secrets, with the semantics of Vault's KV version 2. Any other mount (KV version 1, another engine) returns
+    FAILED_PRECONDITION; use LogicalService for those.
 
-    `mount` names the engine's mount without slashes at its ends; empty means "secret". `path` is relative to the
-    mount. Secret data is a JSON object in UTF-8 (RFC 8259), at most 1 MiB, kept exactly: integers of any size and
-    nested values survive the round trip.
+    `mount` is the engine's mount path without leading or trailing slashes; empty means "secret". `path` is relative to
+    the mount. Secret data is a UTF-8 JSON object (RFC 8259) of at most 1 MiB. It is stored exactly: integers of any size
+    and nested values survive the round trip.
 
-    Metadata read from each call: `x-holdfast-token` (required), `x-holdfast-request-id` and
-    `x-holdfast-request-age-ms` (a write retried under the same id takes effect once), `x-holdfast-consistency`
-    (`linearizable`, the default, or `stale`), `x-holdfast-namespace` or `x-vault-namespace` (the root when not sent).
+    Request metadata: `x-holdfast-token` (required), `x-holdfast-request-id` and `x-holdfast-request-age-ms` (retrying a
+    write with the same ID is idempotent), `x-holdfast-consistency` (`linearizable`, the default, or `stale`), and
+    `x-holdfast-namespace` or `x-vault-namespace` (default: the root namespace).
     """
 
     @staticmethod

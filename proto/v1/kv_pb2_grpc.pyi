@@ -27,16 +27,16 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class KvServiceStub:
-    """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
-    FAILED_PRECONDITION: use LogicalService there.
+    """Versioned secrets, with the semantics of Vault's KV version 2. Any other mount (KV version 1, another engine) returns
+    FAILED_PRECONDITION; use LogicalService for those.
 
-    `mount` names the engine's mount without slashes at its ends; empty means "secret". `path` is relative to the
-    mount. Secret data is a JSON object in UTF-8 (RFC 8259), at most 1 MiB, kept exactly: integers of any size and
-    nested values survive the round trip.
+    `mount` is the engine's mount path without leading or trailing slashes; empty means "secret". `path` is relative to
+    the mount. Secret data is a UTF-8 JSON object (RFC 8259) of at most 1 MiB. It is stored exactly: integers of any size
+    and nested values survive the round trip.
 
-    Metadata read from each call: `x-holdfast-token` (required), `x-holdfast-request-id` and
-    `x-holdfast-request-age-ms` (a write retried under the same id takes effect once), `x-holdfast-consistency`
-    (`linearizable`, the default, or `stale`), `x-holdfast-namespace` or `x-vault-namespace` (the root when not sent).
+    Request metadata: `x-holdfast-token` (required), `x-holdfast-request-id` and `x-holdfast-request-age-ms` (retrying a
+    write with the same ID is idempotent), `x-holdfast-consistency` (`linearizable`, the default, or `stale`), and
+    `x-holdfast-namespace` or `x-vault-namespace` (default: the root namespace).
     """
 
     @_typing.overload
@@ -44,87 +44,87 @@ class KvServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> KvServiceAsyncStub: ...
     Put: _grpc.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PutResponse]
-    """Writes a new version. CONFLICT when `cas` is set and is not the current version."""
+    """Writes a new version. Returns CONFLICT if `cas` is set and is not the current version."""
     Get: _grpc.UnaryUnaryMultiCallable[_kv_pb2.GetRequest, _kv_pb2.GetResponse]
-    """Reads a version, by default the current one. NOT_FOUND for a path never written; a deleted or destroyed version
-    is returned without data and with its metadata.
+    """Reads a version, by default the current one. Returns NOT_FOUND if the secret does not exist. A deleted or destroyed
+    version is returned with its metadata but no data.
     """
     BatchGet: _grpc.UnaryUnaryMultiCallable[_kv_pb2.BatchGetRequest, _kv_pb2.BatchGetResponse]
     """Reads up to 100 secrets in one call; each has its own result or error."""
     Patch: _grpc.UnaryUnaryMultiCallable[_kv_pb2.PatchRequest, _kv_pb2.PatchResponse]
     """Applies a JSON merge patch (RFC 7396) to the current version and writes the result as a new one."""
     List: _grpc.UnaryUnaryMultiCallable[_kv_pb2.ListRequest, _kv_pb2.ListResponse]
-    """Lists the names directly below a path; a name ending in "/" has names below it. Pages are stable but not in
-    alphabetical order, because names are encrypted on disk.
+    """Lists the keys directly under a path; a key that ends in "/" is a folder. The order is stable but not alphabetical,
+    because names are encrypted on disk.
     """
     Delete: _grpc.UnaryUnaryMultiCallable[_kv_pb2.DeleteRequest, _kv_pb2.DeleteResponse]
-    """Soft-deletes versions, by default the current one; Undelete brings them back."""
+    """Soft-deletes versions, by default the current one. Undelete restores them."""
     Undelete: _grpc.UnaryUnaryMultiCallable[_kv_pb2.UndeleteRequest, _kv_pb2.UndeleteResponse]
     Destroy: _grpc.UnaryUnaryMultiCallable[_kv_pb2.DestroyRequest, _kv_pb2.DestroyResponse]
-    """Removes the data of versions for good."""
+    """Permanently destroys the data of versions."""
     ReadMetadata: _grpc.UnaryUnaryMultiCallable[_kv_pb2.ReadMetadataRequest, _kv_pb2.ReadMetadataResponse]
     WriteMetadata: _grpc.UnaryUnaryMultiCallable[_kv_pb2.WriteMetadataRequest, _kv_pb2.WriteMetadataResponse]
     DeleteMetadata: _grpc.UnaryUnaryMultiCallable[_kv_pb2.DeleteMetadataRequest, _kv_pb2.DeleteMetadataResponse]
-    """Removes a secret whole: all versions and their metadata."""
+    """Permanently deletes a secret with all its versions and metadata."""
     Watch: _grpc.UnaryStreamMultiCallable[_kv_pb2.WatchRequest, _kv_pb2.WatchResponse]
-    """Tells of changes of secrets, never of their data, on any node and until the caller ends it. It ends with the error
-    that a read would get when the token may read no longer, or when the node is sealed.
+    """Streams change notifications, which never contain secret data. Any node serves the call, until the caller cancels
+    it. If the token loses access or the node is sealed, the stream ends with the error that a read would get.
     """
 
 @_typing.type_check_only
 class KvServiceAsyncStub(KvServiceStub):
-    """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
-    FAILED_PRECONDITION: use LogicalService there.
+    """Versioned secrets, with the semantics of Vault's KV version 2. Any other mount (KV version 1, another engine) returns
+    FAILED_PRECONDITION; use LogicalService for those.
 
-    `mount` names the engine's mount without slashes at its ends; empty means "secret". `path` is relative to the
-    mount. Secret data is a JSON object in UTF-8 (RFC 8259), at most 1 MiB, kept exactly: integers of any size and
-    nested values survive the round trip.
+    `mount` is the engine's mount path without leading or trailing slashes; empty means "secret". `path` is relative to
+    the mount. Secret data is a UTF-8 JSON object (RFC 8259) of at most 1 MiB. It is stored exactly: integers of any size
+    and nested values survive the round trip.
 
-    Metadata read from each call: `x-holdfast-token` (required), `x-holdfast-request-id` and
-    `x-holdfast-request-age-ms` (a write retried under the same id takes effect once), `x-holdfast-consistency`
-    (`linearizable`, the default, or `stale`), `x-holdfast-namespace` or `x-vault-namespace` (the root when not sent).
+    Request metadata: `x-holdfast-token` (required), `x-holdfast-request-id` and `x-holdfast-request-age-ms` (retrying a
+    write with the same ID is idempotent), `x-holdfast-consistency` (`linearizable`, the default, or `stale`), and
+    `x-holdfast-namespace` or `x-vault-namespace` (default: the root namespace).
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Put: _aio.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PutResponse]  # type: ignore[assignment]
-    """Writes a new version. CONFLICT when `cas` is set and is not the current version."""
+    """Writes a new version. Returns CONFLICT if `cas` is set and is not the current version."""
     Get: _aio.UnaryUnaryMultiCallable[_kv_pb2.GetRequest, _kv_pb2.GetResponse]  # type: ignore[assignment]
-    """Reads a version, by default the current one. NOT_FOUND for a path never written; a deleted or destroyed version
-    is returned without data and with its metadata.
+    """Reads a version, by default the current one. Returns NOT_FOUND if the secret does not exist. A deleted or destroyed
+    version is returned with its metadata but no data.
     """
     BatchGet: _aio.UnaryUnaryMultiCallable[_kv_pb2.BatchGetRequest, _kv_pb2.BatchGetResponse]  # type: ignore[assignment]
     """Reads up to 100 secrets in one call; each has its own result or error."""
     Patch: _aio.UnaryUnaryMultiCallable[_kv_pb2.PatchRequest, _kv_pb2.PatchResponse]  # type: ignore[assignment]
     """Applies a JSON merge patch (RFC 7396) to the current version and writes the result as a new one."""
     List: _aio.UnaryUnaryMultiCallable[_kv_pb2.ListRequest, _kv_pb2.ListResponse]  # type: ignore[assignment]
-    """Lists the names directly below a path; a name ending in "/" has names below it. Pages are stable but not in
-    alphabetical order, because names are encrypted on disk.
+    """Lists the keys directly under a path; a key that ends in "/" is a folder. The order is stable but not alphabetical,
+    because names are encrypted on disk.
     """
     Delete: _aio.UnaryUnaryMultiCallable[_kv_pb2.DeleteRequest, _kv_pb2.DeleteResponse]  # type: ignore[assignment]
-    """Soft-deletes versions, by default the current one; Undelete brings them back."""
+    """Soft-deletes versions, by default the current one. Undelete restores them."""
     Undelete: _aio.UnaryUnaryMultiCallable[_kv_pb2.UndeleteRequest, _kv_pb2.UndeleteResponse]  # type: ignore[assignment]
     Destroy: _aio.UnaryUnaryMultiCallable[_kv_pb2.DestroyRequest, _kv_pb2.DestroyResponse]  # type: ignore[assignment]
-    """Removes the data of versions for good."""
+    """Permanently destroys the data of versions."""
     ReadMetadata: _aio.UnaryUnaryMultiCallable[_kv_pb2.ReadMetadataRequest, _kv_pb2.ReadMetadataResponse]  # type: ignore[assignment]
     WriteMetadata: _aio.UnaryUnaryMultiCallable[_kv_pb2.WriteMetadataRequest, _kv_pb2.WriteMetadataResponse]  # type: ignore[assignment]
     DeleteMetadata: _aio.UnaryUnaryMultiCallable[_kv_pb2.DeleteMetadataRequest, _kv_pb2.DeleteMetadataResponse]  # type: ignore[assignment]
-    """Removes a secret whole: all versions and their metadata."""
+    """Permanently deletes a secret with all its versions and metadata."""
     Watch: _aio.UnaryStreamMultiCallable[_kv_pb2.WatchRequest, _kv_pb2.WatchResponse]  # type: ignore[assignment]
-    """Tells of changes of secrets, never of their data, on any node and until the caller ends it. It ends with the error
-    that a read would get when the token may read no longer, or when the node is sealed.
+    """Streams change notifications, which never contain secret data. Any node serves the call, until the caller cancels
+    it. If the token loses access or the node is sealed, the stream ends with the error that a read would get.
     """
 
 class KvServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Versioned secrets (the meanings of Vault's KV version 2). A mount that keeps none (version 1, another engine) answers
-    FAILED_PRECONDITION: use LogicalService there.
+    """Versioned secrets, with the semantics of Vault's KV version 2. Any other mount (KV version 1, another engine) returns
+    FAILED_PRECONDITION; use LogicalService for those.
 
-    `mount` names the engine's mount without slashes at its ends; empty means "secret". `path` is relative to the
-    mount. Secret data is a JSON object in UTF-8 (RFC 8259), at most 1 MiB, kept exactly: integers of any size and
-    nested values survive the round trip.
+    `mount` is the engine's mount path without leading or trailing slashes; empty means "secret". `path` is relative to
+    the mount. Secret data is a UTF-8 JSON object (RFC 8259) of at most 1 MiB. It is stored exactly: integers of any size
+    and nested values survive the round trip.
 
-    Metadata read from each call: `x-holdfast-token` (required), `x-holdfast-request-id` and
-    `x-holdfast-request-age-ms` (a write retried under the same id takes effect once), `x-holdfast-consistency`
-    (`linearizable`, the default, or `stale`), `x-holdfast-namespace` or `x-vault-namespace` (the root when not sent).
+    Request metadata: `x-holdfast-token` (required), `x-holdfast-request-id` and `x-holdfast-request-age-ms` (retrying a
+    write with the same ID is idempotent), `x-holdfast-consistency` (`linearizable`, the default, or `stale`), and
+    `x-holdfast-namespace` or `x-vault-namespace` (default: the root namespace).
     """
 
     @_abc_1.abstractmethod
@@ -133,7 +133,7 @@ class KvServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.PutRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.PutResponse, _abc.Awaitable[_kv_pb2.PutResponse]]:
-        """Writes a new version. CONFLICT when `cas` is set and is not the current version."""
+        """Writes a new version. Returns CONFLICT if `cas` is set and is not the current version."""
 
     @_abc_1.abstractmethod
     def Get(
@@ -141,8 +141,8 @@ class KvServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.GetRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.GetResponse, _abc.Awaitable[_kv_pb2.GetResponse]]:
-        """Reads a version, by default the current one. NOT_FOUND for a path never written; a deleted or destroyed version
-        is returned without data and with its metadata.
+        """Reads a version, by default the current one. Returns NOT_FOUND if the secret does not exist. A deleted or destroyed
+        version is returned with its metadata but no data.
         """
 
     @_abc_1.abstractmethod
@@ -167,8 +167,8 @@ class KvServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.ListRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.ListResponse, _abc.Awaitable[_kv_pb2.ListResponse]]:
-        """Lists the names directly below a path; a name ending in "/" has names below it. Pages are stable but not in
-        alphabetical order, because names are encrypted on disk.
+        """Lists the keys directly under a path; a key that ends in "/" is a folder. The order is stable but not alphabetical,
+        because names are encrypted on disk.
         """
 
     @_abc_1.abstractmethod
@@ -177,7 +177,7 @@ class KvServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.DeleteRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.DeleteResponse, _abc.Awaitable[_kv_pb2.DeleteResponse]]:
-        """Soft-deletes versions, by default the current one; Undelete brings them back."""
+        """Soft-deletes versions, by default the current one. Undelete restores them."""
 
     @_abc_1.abstractmethod
     def Undelete(
@@ -192,7 +192,7 @@ class KvServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.DestroyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.DestroyResponse, _abc.Awaitable[_kv_pb2.DestroyResponse]]:
-        """Removes the data of versions for good."""
+        """Permanently destroys the data of versions."""
 
     @_abc_1.abstractmethod
     def ReadMetadata(
@@ -214,7 +214,7 @@ class KvServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.DeleteMetadataRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.DeleteMetadataResponse, _abc.Awaitable[_kv_pb2.DeleteMetadataResponse]]:
-        """Removes a secret whole: all versions and their metadata."""
+        """Permanently deletes a secret with all its versions and metadata."""
 
     @_abc_1.abstractmethod
     def Watch(
@@ -222,8 +222,8 @@ class KvServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.WatchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.WatchResponse], _abc.AsyncIterator[_kv_pb2.WatchResponse]]:
-        """Tells of changes of secrets, never of their data, on any node and until the caller ends it. It ends with the error
-        that a read would get when the token may read no longer, or when the node is sealed.
+        """Streams change notifications, which never contain secret data. Any node serves the call, until the caller cancels
+        it. If the token loses access or the node is sealed, the stream ends with the error that a read would get.
         """
 
 def add_KvServiceServicer_to_server(servicer: KvServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

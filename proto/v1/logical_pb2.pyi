@@ -28,7 +28,7 @@ class _OperationEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Operation.V
     OPERATION_UNSPECIFIED: _Operation.ValueType  # 0
     OPERATION_READ: _Operation.ValueType  # 1
     OPERATION_WRITE: _Operation.ValueType  # 2
-    """Creates or updates; the engine tells which by whether the path exists."""
+    """Creates or updates, depending on whether the path exists."""
     OPERATION_PATCH: _Operation.ValueType  # 3
     OPERATION_DELETE: _Operation.ValueType  # 4
     OPERATION_LIST: _Operation.ValueType  # 5
@@ -38,7 +38,7 @@ class Operation(_Operation, metaclass=_OperationEnumTypeWrapper): ...
 OPERATION_UNSPECIFIED: Operation.ValueType  # 0
 OPERATION_READ: Operation.ValueType  # 1
 OPERATION_WRITE: Operation.ValueType  # 2
-"""Creates or updates; the engine tells which by whether the path exists."""
+"""Creates or updates, depending on whether the path exists."""
 OPERATION_PATCH: Operation.ValueType  # 3
 OPERATION_DELETE: Operation.ValueType  # 4
 OPERATION_LIST: Operation.ValueType  # 5
@@ -83,19 +83,21 @@ class ExecuteResponse(_message.Message):
     RENEWABLE_FIELD_NUMBER: _builtins.int
     WRAP_INFO_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
-    """A JSON object in UTF-8; empty when the operation answers with nothing."""
+    """A JSON object in UTF-8; empty if the operation returns no data."""
     request_id: _builtins.str
-    """Names this request in the audit log."""
+    """Identifies this request in the audit log."""
     auth: _builtins.bytes
-    """A JSON object in UTF-8: a token that was made or renewed, as `auth` in Vault's answers; empty when there is none."""
+    """A JSON object in UTF-8 that describes an issued or renewed token, like `auth` in Vault's responses; otherwise
+    empty.
+    """
     lease_id: _builtins.str
-    """Set when the answer holds a secret that is taken back: name it to renew or revoke it."""
+    """Set if the response contains a leased secret. Use it to renew or revoke the lease."""
     lease_duration_s: _builtins.int
-    """How long the secret lives from now, in seconds."""
+    """The remaining TTL of the lease, in seconds."""
     renewable: _builtins.bool
     wrap_info: _builtins.bytes
-    """A JSON object in UTF-8: the token that the answer is kept under, as `wrap_info` in Vault's answers; empty when the
-    answer is not wrapped. The call asks for it by the metadata x-vault-wrap-ttl, a duration such as 5m.
+    """A JSON object in UTF-8 that describes the wrapping token, like `wrap_info` in Vault's responses; empty if the
+    response is not wrapped. Request wrapping with the metadata x-vault-wrap-ttl, a duration such as 5m.
     """
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...

@@ -31,7 +31,7 @@ if _version_not_supported:
 
 
 class LogicalServiceStub(object):
-    """Any engine by path, as Vault's HTTP API has it: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`.
+    """Access to any engine by its path in Vault's HTTP API: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`.
     """
 
     def __init__(self, channel):
@@ -48,7 +48,7 @@ class LogicalServiceStub(object):
 
 
 class LogicalServiceServicer(object):
-    """Any engine by path, as Vault's HTTP API has it: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`.
+    """Access to any engine by its path in Vault's HTTP API: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`.
     """
 
     def Execute(self, request, context):
@@ -74,7 +74,7 @@ def add_LogicalServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class LogicalService(object):
-    """Any engine by path, as Vault's HTTP API has it: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`.
+    """Access to any engine by its path in Vault's HTTP API: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`.
     """
 
     @staticmethod

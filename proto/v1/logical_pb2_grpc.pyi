@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class LogicalServiceStub:
-    """Any engine by path, as Vault's HTTP API has it: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`."""
+    """Access to any engine by its path in Vault's HTTP API: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -37,13 +37,13 @@ class LogicalServiceStub:
 
 @_typing.type_check_only
 class LogicalServiceAsyncStub(LogicalServiceStub):
-    """Any engine by path, as Vault's HTTP API has it: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`."""
+    """Access to any engine by its path in Vault's HTTP API: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Execute: _aio.UnaryUnaryMultiCallable[_logical_pb2.ExecuteRequest, _logical_pb2.ExecuteResponse]  # type: ignore[assignment]
 
 class LogicalServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Any engine by path, as Vault's HTTP API has it: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`."""
+    """Access to any engine by its path in Vault's HTTP API: `secret/data/myapp/db`, `auth/token/lookup-self`, `sys/mounts`."""
 
     @_abc_1.abstractmethod
     def Execute(

@@ -39,7 +39,7 @@ class Peer(_message.Message):
     leader: _builtins.bool
     voter: _builtins.bool
     match_index: _builtins.int
-    """Entries up to here are known to be durable on the peer; as the leader sees it."""
+    """The highest log index that the leader knows to be durable on the peer."""
     connected: _builtins.bool
     last_contact_ms: _builtins.int
     """Milliseconds since the leader last heard from the peer."""
@@ -73,7 +73,7 @@ class JoinRequest(_message.Message):
     PEER_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
-    """Add the peer though the leader finds nothing that answers at its cluster address."""
+    """Add the peer even if the leader cannot reach its cluster address."""
     @_builtins.property
     def peer(self) -> Global___Peer: ...
     def __init__(
@@ -135,7 +135,7 @@ class ListPeersResponse(_message.Message):
     COMMIT_INDEX_FIELD_NUMBER: _builtins.int
     APPLIED_INDEX_FIELD_NUMBER: _builtins.int
     index: _builtins.int
-    """The log index of the membership shown."""
+    """The log index of this membership configuration."""
     term: _builtins.int
     commit_index: _builtins.int
     applied_index: _builtins.int
@@ -166,7 +166,7 @@ class RemovePeerRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     force: _builtins.bool
-    """Remove it although no write can be answered until other voters have caught up."""
+    """Remove the node even if writes then stall until other voters catch up."""
     def __init__(
         self,
         *,

@@ -47,16 +47,16 @@ class ReplicaStateResponse(_message.Message):
     node_id: _builtins.str
     applied_index: _builtins.int
     state_digest: _builtins.bytes
-    """What all records and outcomes up to applied_index amount to: equal on all replicas that have applied as much."""
+    """The digest of all records and request outcomes up to applied_index. Equal on all replicas at the same index."""
     log_digest: _builtins.bytes
-    """The same of the log."""
+    """The digest of the log up to applied_index."""
     compared_index: _builtins.int
-    """The latest index at which the state was found to be what a majority has; 0 when it was not compared yet."""
+    """The latest index at which the state matched a majority's; 0 before the first comparison."""
     scrubbed_index: _builtins.int
-    """The index of the state whose records were all read again last; 0 before the first time."""
+    """The index of the last completed scrub, which re-reads every record; 0 before the first."""
     @_builtins.property
     def differing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """On the leader: members whose state differed from the leader's when they last told of it."""
+        """On the leader: the members whose last reported digest differed from the leader's."""
 
     def __init__(
         self,

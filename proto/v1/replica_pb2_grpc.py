@@ -31,7 +31,7 @@ if _version_not_supported:
 
 
 class ReplicaServiceStub(object):
-    """One node's copy of the replicated state. Concerns the node that is asked, sealed or not, and needs no token.
+    """One node's copy of the replicated state. The called node responds for itself, sealed or not, and needs no token.
     """
 
     def __init__(self, channel):
@@ -48,7 +48,7 @@ class ReplicaServiceStub(object):
 
 
 class ReplicaServiceServicer(object):
-    """One node's copy of the replicated state. Concerns the node that is asked, sealed or not, and needs no token.
+    """One node's copy of the replicated state. The called node responds for itself, sealed or not, and needs no token.
     """
 
     def ReplicaState(self, request, context):
@@ -74,7 +74,7 @@ def add_ReplicaServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ReplicaService(object):
-    """One node's copy of the replicated state. Concerns the node that is asked, sealed or not, and needs no token.
+    """One node's copy of the replicated state. The called node responds for itself, sealed or not, and needs no token.
     """
 
     @staticmethod

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ReplicaServiceStub:
-    """One node's copy of the replicated state. Concerns the node that is asked, sealed or not, and needs no token."""
+    """One node's copy of the replicated state. The called node responds for itself, sealed or not, and needs no token."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -37,13 +37,13 @@ class ReplicaServiceStub:
 
 @_typing.type_check_only
 class ReplicaServiceAsyncStub(ReplicaServiceStub):
-    """One node's copy of the replicated state. Concerns the node that is asked, sealed or not, and needs no token."""
+    """One node's copy of the replicated state. The called node responds for itself, sealed or not, and needs no token."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ReplicaState: _aio.UnaryUnaryMultiCallable[_replica_pb2.ReplicaStateRequest, _replica_pb2.ReplicaStateResponse]  # type: ignore[assignment]
 
 class ReplicaServiceServicer(metaclass=_abc_1.ABCMeta):
-    """One node's copy of the replicated state. Concerns the node that is asked, sealed or not, and needs no token."""
+    """One node's copy of the replicated state. The called node responds for itself, sealed or not, and needs no token."""
 
     @_abc_1.abstractmethod
     def ReplicaState(

@@ -21,7 +21,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class SealProviderHealth(_message.Message):
-    """How one node finds a provider."""
+    """A provider's health as seen by one node."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -38,20 +38,20 @@ class SealProviderHealth(_message.Message):
     type: _builtins.str
     """"transit", "awskms", "azurekeyvault", "gcpckms", "pkcs11" or "age"."""
     priority: _builtins.int
-    """The lowest is tried first."""
+    """Providers with lower values are tried first."""
     health: _builtins.str
     """"healthy", "unchecked", "unreachable", "timeout", "refused", "wrong_key", "not_configured", "misconfigured" or
     "failed".
     """
     duration_ms: _builtins.int
-    """Of the last attempt."""
+    """The duration of the last check."""
     development: _builtins.bool
-    """Who has the node's files has the provider's key too."""
+    """Whether the provider is for development only, because its key is in the node's own files."""
     message: _builtins.str
-    """Why it is not healthy. Empty where no token was asked for."""
+    """Why the provider is unhealthy. Empty in responses to unauthenticated calls."""
     @_builtins.property
     def last_check(self) -> _timestamp_pb2.Timestamp:
-        """Of the last attempt, and of the last one that succeeded. Unset when there was none since the node was started."""
+        """The times of the last check and the last successful check. Unset if there was none since the node started."""
 
     @_builtins.property
     def last_success(self) -> _timestamp_pb2.Timestamp: ...
@@ -111,7 +111,7 @@ class SealProvider(_message.Message):
     type: _builtins.str
     priority: _builtins.int
     enrolled_by: _builtins.str
-    """The node that made the wrap."""
+    """The node that wrapped the root key."""
     development: _builtins.bool
     @_builtins.property
     def parameters(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
@@ -138,7 +138,7 @@ Global___SealProvider: _TypeAlias = SealProvider  # noqa: Y015
 
 @_typing.final
 class MemberSealProviders(_message.Message):
-    """What a member says of all providers."""
+    """One member's view of all providers."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -147,7 +147,7 @@ class MemberSealProviders(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     error: _builtins.str
-    """Why the member did not answer; empty when it did."""
+    """Why the member did not respond; empty if it did."""
     @_builtins.property
     def providers(self) -> _containers.RepeatedCompositeFieldContainer[Global___SealProviderHealth]: ...
     def __init__(

@@ -31,8 +31,8 @@ if _version_not_supported:
 
 
 class SealProviderServiceStub(object):
-    """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
-    Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
+    """Auto-unseal providers. Each wraps an additional copy of the root key under a key held outside the cluster. The Shamir
+    seal is not a provider and is always available. Every call needs a token with `sudo` on the path.
     """
 
     def __init__(self, channel):
@@ -64,13 +64,13 @@ class SealProviderServiceStub(object):
 
 
 class SealProviderServiceServicer(object):
-    """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
-    Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
+    """Auto-unseal providers. Each wraps an additional copy of the root key under a key held outside the cluster. The Shamir
+    seal is not a provider and is always available. Every call needs a token with `sudo` on the path.
     """
 
     def AddSealProvider(self, request, context):
-        """Has the provider wrap the root key and unwrap it again, and stores the wrap only then. Carried out by the leader, with
-        its own credentials for the provider.
+        """Adds a provider after checking that it can wrap and unwrap the root key. The leader does this with its own
+        credentials for the provider.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -83,14 +83,14 @@ class SealProviderServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListSealProviders(self, request, context):
-        """Every provider, and how each member found it when it last asked it.
+        """Lists the providers and the result of each member's last health check.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TestSealProvider(self, request, context):
-        """Has the node that is called check a provider now.
+        """Checks a provider's health from the called node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -128,8 +128,8 @@ def add_SealProviderServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SealProviderService(object):
-    """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
-    Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
+    """Auto-unseal providers. Each wraps an additional copy of the root key under a key held outside the cluster. The Shamir
+    seal is not a provider and is always available. Every call needs a token with `sudo` on the path.
     """
 
     @staticmethod

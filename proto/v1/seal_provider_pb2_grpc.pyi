@@ -27,8 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class SealProviderServiceStub:
-    """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
-    Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
+    """Auto-unseal providers. Each wraps an additional copy of the root key under a key held outside the cluster. The Shamir
+    seal is not a provider and is always available. Every call needs a token with `sudo` on the path.
     """
 
     @_typing.overload
@@ -36,35 +36,35 @@ class SealProviderServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> SealProviderServiceAsyncStub: ...
     AddSealProvider: _grpc.UnaryUnaryMultiCallable[_seal_provider_pb2.AddSealProviderRequest, _seal_provider_pb2.AddSealProviderResponse]
-    """Has the provider wrap the root key and unwrap it again, and stores the wrap only then. Carried out by the leader, with
-    its own credentials for the provider.
+    """Adds a provider after checking that it can wrap and unwrap the root key. The leader does this with its own
+    credentials for the provider.
     """
     RemoveSealProvider: _grpc.UnaryUnaryMultiCallable[_seal_provider_pb2.RemoveSealProviderRequest, _seal_provider_pb2.RemoveSealProviderResponse]
     ListSealProviders: _grpc.UnaryUnaryMultiCallable[_seal_provider_pb2.ListSealProvidersRequest, _seal_provider_pb2.ListSealProvidersResponse]
-    """Every provider, and how each member found it when it last asked it."""
+    """Lists the providers and the result of each member's last health check."""
     TestSealProvider: _grpc.UnaryUnaryMultiCallable[_seal_provider_pb2.TestSealProviderRequest, _seal_provider_pb2.TestSealProviderResponse]
-    """Has the node that is called check a provider now."""
+    """Checks a provider's health from the called node."""
 
 @_typing.type_check_only
 class SealProviderServiceAsyncStub(SealProviderServiceStub):
-    """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
-    Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
+    """Auto-unseal providers. Each wraps an additional copy of the root key under a key held outside the cluster. The Shamir
+    seal is not a provider and is always available. Every call needs a token with `sudo` on the path.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     AddSealProvider: _aio.UnaryUnaryMultiCallable[_seal_provider_pb2.AddSealProviderRequest, _seal_provider_pb2.AddSealProviderResponse]  # type: ignore[assignment]
-    """Has the provider wrap the root key and unwrap it again, and stores the wrap only then. Carried out by the leader, with
-    its own credentials for the provider.
+    """Adds a provider after checking that it can wrap and unwrap the root key. The leader does this with its own
+    credentials for the provider.
     """
     RemoveSealProvider: _aio.UnaryUnaryMultiCallable[_seal_provider_pb2.RemoveSealProviderRequest, _seal_provider_pb2.RemoveSealProviderResponse]  # type: ignore[assignment]
     ListSealProviders: _aio.UnaryUnaryMultiCallable[_seal_provider_pb2.ListSealProvidersRequest, _seal_provider_pb2.ListSealProvidersResponse]  # type: ignore[assignment]
-    """Every provider, and how each member found it when it last asked it."""
+    """Lists the providers and the result of each member's last health check."""
     TestSealProvider: _aio.UnaryUnaryMultiCallable[_seal_provider_pb2.TestSealProviderRequest, _seal_provider_pb2.TestSealProviderResponse]  # type: ignore[assignment]
-    """Has the node that is called check a provider now."""
+    """Checks a provider's health from the called node."""
 
 class SealProviderServiceServicer(metaclass=_abc_1.ABCMeta):
-    """The unseal providers: further wraps of the root key, each under a key that something outside the cluster holds. The
-    Shamir seal is not one of them and is always there. Every call needs a token with `sudo` on the path.
+    """Auto-unseal providers. Each wraps an additional copy of the root key under a key held outside the cluster. The Shamir
+    seal is not a provider and is always available. Every call needs a token with `sudo` on the path.
     """
 
     @_abc_1.abstractmethod
@@ -73,8 +73,8 @@ class SealProviderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _seal_provider_pb2.AddSealProviderRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_seal_provider_pb2.AddSealProviderResponse, _abc.Awaitable[_seal_provider_pb2.AddSealProviderResponse]]:
-        """Has the provider wrap the root key and unwrap it again, and stores the wrap only then. Carried out by the leader, with
-        its own credentials for the provider.
+        """Adds a provider after checking that it can wrap and unwrap the root key. The leader does this with its own
+        credentials for the provider.
         """
 
     @_abc_1.abstractmethod
@@ -90,7 +90,7 @@ class SealProviderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _seal_provider_pb2.ListSealProvidersRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_seal_provider_pb2.ListSealProvidersResponse, _abc.Awaitable[_seal_provider_pb2.ListSealProvidersResponse]]:
-        """Every provider, and how each member found it when it last asked it."""
+        """Lists the providers and the result of each member's last health check."""
 
     @_abc_1.abstractmethod
     def TestSealProvider(
@@ -98,6 +98,6 @@ class SealProviderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _seal_provider_pb2.TestSealProviderRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_seal_provider_pb2.TestSealProviderResponse, _abc.Awaitable[_seal_provider_pb2.TestSealProviderResponse]]:
-        """Has the node that is called check a provider now."""
+        """Checks a provider's health from the called node."""
 
 def add_SealProviderServiceServicer_to_server(servicer: SealProviderServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -43,15 +43,15 @@ class SaveSnapshotResponse(_message.Message):
     EXPECTED_BYTES_FIELD_NUMBER: _builtins.int
     SAVED_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
-    """The next part of the file, and where it begins."""
+    """The offset and data of the next chunk."""
     data: _builtins.bytes
     check: _builtins.int
     """CRC-32 of the offset (8 bytes, big-endian) and the data."""
     expected_bytes: _builtins.int
-    """In the first message: about how long the file will be, for showing progress."""
+    """In the first message: the approximate file size, for progress reporting."""
     @_builtins.property
     def saved(self) -> Global___SavedSnapshot:
-        """In the last message, and only there: the node has verified the copy and sent all of it."""
+        """Only in the last message: the node has verified the snapshot and sent all of it."""
 
     def __init__(
         self,
@@ -133,8 +133,8 @@ class RestoreOptions(_message.Message):
 
     FORCE_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
-    """Also restore a snapshot whose keys are not this cluster's: its seal and keyring then replace the present ones, and
-    every node is sealed afterwards.
+    """Restore even if the snapshot's keys differ from the cluster's. Its seal and keyring then replace the current ones,
+    and every node is sealed.
     """
     def __init__(
         self,
@@ -185,14 +185,16 @@ class RestoreSnapshotResponse(_message.Message):
     PREPARED_FIELD_NUMBER: _builtins.int
     UNPREPARED_FIELD_NUMBER: _builtins.int
     index: _builtins.int
-    """Where the restore stands in the log: writes up to here were replaced."""
+    """The log index of the restore. All earlier writes were replaced."""
     snapshot_index: _builtins.int
-    """The index that the snapshot was made at, in the log of the cluster that it is of."""
+    """The index at which the snapshot was taken, in the log of its source cluster."""
     keys_replaced: _builtins.bool
-    """Whether the seal and the keyring were replaced, so that every node is sealed and opens with the snapshot's shares."""
+    """Whether the seal and the keyring were replaced, so that every node is sealed and needs the snapshot's key shares."""
     @_builtins.property
     def prepared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Members that held the snapshot when it was put into the log. Others fetch it by themselves."""
+        """The members that had, and did not have, the snapshot when the restore was logged. The latter fetch it
+        automatically.
+        """
 
     @_builtins.property
     def unprepared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -235,7 +237,7 @@ class ListSnapshotsResponse(_message.Message):
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
     target: _builtins.str
-    """Where they are: a folder of the leader, or s3://bucket/prefix."""
+    """The storage location: a directory on the leader, or s3://bucket/prefix."""
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredSnapshot]: ...
     def __init__(

@@ -31,8 +31,8 @@ if _version_not_supported:
 
 
 class SnapshotServiceStub(object):
-    """The operator's snapshots: the whole replicated state, ciphertext, in one file (proto/snapshot_file.py). Every call
-    needs a token with `sudo` on its path.
+    """Backups of the whole replicated state, encrypted, in one file (see proto/snapshot_file.py). Every call needs a token
+    with `sudo` on its path.
     """
 
     def __init__(self, channel):
@@ -59,27 +59,27 @@ class SnapshotServiceStub(object):
 
 
 class SnapshotServiceServicer(object):
-    """The operator's snapshots: the whole replicated state, ciphertext, in one file (proto/snapshot_file.py). Every call
-    needs a token with `sudo` on its path.
+    """Backups of the whole replicated state, encrypted, in one file (see proto/snapshot_file.py). Every call needs a token
+    with `sudo` on its path.
     """
 
     def SaveSnapshot(self, request, context):
-        """Streams a snapshot file of the state as of some moment after the call began. Any unsealed node serves it.
+        """Streams a snapshot of the state at some point after the call began. Any unsealed node serves it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreSnapshot(self, request_iterator, context):
-        """Replaces the state of the whole cluster by that of a snapshot file. The first message has the options, the others
-        parts of the file, in order.
+        """Replaces the state of the whole cluster with a snapshot. The first message has the options, and the others have the
+        file's chunks in order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListSnapshots(self, request, context):
-        """The snapshots that the schedule of the leader has stored, the newest first.
+        """Lists the leader's scheduled snapshots, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -112,8 +112,8 @@ def add_SnapshotServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SnapshotService(object):
-    """The operator's snapshots: the whole replicated state, ciphertext, in one file (proto/snapshot_file.py). Every call
-    needs a token with `sudo` on its path.
+    """Backups of the whole replicated state, encrypted, in one file (see proto/snapshot_file.py). Every call needs a token
+    with `sudo` on its path.
     """
 
     @staticmethod

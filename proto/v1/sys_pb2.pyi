@@ -30,7 +30,7 @@ class InitRequest(_message.Message):
     secret_shares: _builtins.int
     """1 to 255; 0 means 5."""
     secret_threshold: _builtins.int
-    """1 (with one share) or 2 to `secret_shares`; 0 means 3, or all the shares where there are fewer."""
+    """2 to `secret_shares`, or 1 with a single share. 0 means 3, or `secret_shares` if that is smaller."""
     def __init__(
         self,
         *,
@@ -54,7 +54,7 @@ class InitResponse(_message.Message):
     root_token: _builtins.str
     @_builtins.property
     def shares(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Each is one line of printable ASCII."""
+        """Each share is one line of printable ASCII."""
 
     def __init__(
         self,
@@ -114,28 +114,28 @@ class SealStatusResponse(_message.Message):
     threshold: _builtins.int
     shares: _builtins.int
     progress: _builtins.int
-    """Distinct shares given so far."""
+    """The number of distinct shares submitted so far."""
     nonce: _builtins.str
-    """Names the unseal ceremony under way; empty when none is."""
+    """Identifies the unseal attempt in progress; empty if there is none."""
     version: _builtins.str
     cluster_name: _builtins.str
     cluster_id: _builtins.str
     node_id: _builtins.str
     last_seal_reason: _builtins.str
-    """Why and when this node was last sealed in this process's life."""
+    """Why and when this node was last sealed since its process started."""
     role: _builtins.str
-    """"leader", "candidate" or "follower"; "joining" before the node is let in, "removed" after it was removed."""
+    """"leader", "candidate" or "follower"; "joining" before the node is a member, and "removed" after its removal."""
     leader_id: _builtins.str
     """Empty when no leader is known."""
     quorum_contact_age_ms: _builtins.int
-    """Milliseconds since this node knew itself to be in contact with a quorum; since its start when it never did."""
+    """Milliseconds since this node last confirmed contact with a quorum, or since it started if it never has."""
     next_step: _builtins.str
-    """What a person does about the node's state, in a sentence; empty when there is nothing to do."""
+    """A sentence that tells the operator what to do next; empty if no action is needed."""
     @_builtins.property
     def last_seal_time(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
     def seal_providers(self) -> _containers.RepeatedCompositeFieldContainer[_seal_provider_pb2.SealProviderHealth]:
-        """The unseal providers, in the order in which they are tried, as this node found them."""
+        """The health of each auto-unseal provider as seen by this node, in the order in which they are tried."""
 
     def __init__(
         self,
@@ -177,8 +177,8 @@ class UnsealRequest(_message.Message):
     share: _builtins.str
     reset: _builtins.bool
     cluster: _builtins.bool
-    """The share is given for all nodes: when the threshold is reached, and every share of the ceremony was given so, this
-    node hands the root key to the other members. A node that is unsealed already takes such shares too.
+    """Unseal all nodes. If every share of the attempt was submitted with this flag, the node sends the root key to the
+    other members when the threshold is reached. An unsealed node accepts such shares too.
     """
     def __init__(
         self,
@@ -203,12 +203,12 @@ class UnsealResponse(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     CLUSTER_DONE_FIELD_NUMBER: _builtins.int
     cluster_done: _builtins.bool
-    """The threshold of shares given with `cluster` was reached by this one."""
+    """Whether this share completed the threshold of shares submitted with `cluster`."""
     @_builtins.property
     def status(self) -> Global___SealStatusResponse: ...
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberUnseal]:
-        """The other members, once the threshold was reached with `cluster`."""
+        """The outcome for each other member, once the threshold is reached with `cluster`."""
 
     def __init__(
         self,
@@ -227,7 +227,7 @@ Global___UnsealResponse: _TypeAlias = UnsealResponse  # noqa: Y015
 
 @_typing.final
 class MemberUnseal(_message.Message):
-    """What became of one member in a ceremony for the cluster."""
+    """The outcome of a cluster-wide unseal for one member."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -237,11 +237,11 @@ class MemberUnseal(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     unsealed: _builtins.bool
-    """It holds the keys now."""
+    """Whether the member is now unsealed."""
     already: _builtins.bool
-    """It held them before."""
+    """Whether the member was already unsealed."""
     reason: _builtins.str
-    """Why it does not hold them."""
+    """Why the member is still sealed."""
     def __init__(
         self,
         *,
@@ -321,7 +321,7 @@ class HealthResponse(_message.Message):
         STATE_NO_LEADER: HealthResponse._State.ValueType  # 5
         """Unsealed, but no leader is known."""
         STATE_DR_SECONDARY: HealthResponse._State.ValueType  # 6
-        """Unsealed, and its cluster is a secondary, which serves nothing until it is promoted."""
+        """Unsealed, but in a DR secondary cluster, which serves no requests until it is promoted."""
 
     class State(_State, metaclass=_StateEnumTypeWrapper): ...
     STATE_UNSPECIFIED: HealthResponse.State.ValueType  # 0
@@ -332,7 +332,7 @@ class HealthResponse(_message.Message):
     STATE_NO_LEADER: HealthResponse.State.ValueType  # 5
     """Unsealed, but no leader is known."""
     STATE_DR_SECONDARY: HealthResponse.State.ValueType  # 6
-    """Unsealed, and its cluster is a secondary, which serves nothing until it is promoted."""
+    """Unsealed, but in a DR secondary cluster, which serves no requests until it is promoted."""
 
     STATE_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int

@@ -31,8 +31,8 @@ if _version_not_supported:
 
 
 class SysServiceStub(object):
-    """Initialisation, seal and health of a node. These calls need no token, except Seal and StepDown, which need a token
-    with `sudo` on the path.
+    """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
+    `sudo` on the path.
     """
 
     def __init__(self, channel):
@@ -79,13 +79,13 @@ class SysServiceStub(object):
 
 
 class SysServiceServicer(object):
-    """Initialisation, seal and health of a node. These calls need no token, except Seal and StepDown, which need a token
-    with `sudo` on the path.
+    """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
+    `sudo` on the path.
     """
 
     def Init(self, request, context):
-        """Creates the root key, splits its wrapping key into shares and makes the root token. Once per cluster; any node
-        takes the call. Shares and token are in this one answer and nowhere else.
+        """Generates the root key, splits its wrapping key into shares, and creates the root token. Any node accepts the call,
+        once per cluster. The response contains the only copy of the shares and the token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -98,15 +98,15 @@ class SysServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Unseal(self, request, context):
-        """Gives this node one share, or with `reset` forgets the shares given so far. With `cluster`, a threshold of shares
-        unseals every member that this node reaches.
+        """Submits one key share to this node or, with `reset`, discards the shares submitted so far. With `cluster`, a
+        threshold of shares unseals every member that this node can reach.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Seal(self, request, context):
-        """Drops this node's keys. It goes on voting and replicating.
+        """Seals this node. It discards its keys but continues to vote and replicate.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -125,7 +125,7 @@ class SysServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def StepDown(self, request, context):
-        """Makes the leader hand leadership to another node.
+        """Transfers leadership to another node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,8 +178,8 @@ def add_SysServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SysService(object):
-    """Initialisation, seal and health of a node. These calls need no token, except Seal and StepDown, which need a token
-    with `sudo` on the path.
+    """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
+    `sudo` on the path.
     """
 
     @staticmethod

@@ -27,8 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class SysServiceStub:
-    """Initialisation, seal and health of a node. These calls need no token, except Seal and StepDown, which need a token
-    with `sudo` on the path.
+    """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
+    `sudo` on the path.
     """
 
     @_typing.overload
@@ -36,47 +36,47 @@ class SysServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> SysServiceAsyncStub: ...
     Init: _grpc.UnaryUnaryMultiCallable[_sys_pb2.InitRequest, _sys_pb2.InitResponse]
-    """Creates the root key, splits its wrapping key into shares and makes the root token. Once per cluster; any node
-    takes the call. Shares and token are in this one answer and nowhere else.
+    """Generates the root key, splits its wrapping key into shares, and creates the root token. Any node accepts the call,
+    once per cluster. The response contains the only copy of the shares and the token.
     """
     SealStatus: _grpc.UnaryUnaryMultiCallable[_sys_pb2.SealStatusRequest, _sys_pb2.SealStatusResponse]
     Unseal: _grpc.UnaryUnaryMultiCallable[_sys_pb2.UnsealRequest, _sys_pb2.UnsealResponse]
-    """Gives this node one share, or with `reset` forgets the shares given so far. With `cluster`, a threshold of shares
-    unseals every member that this node reaches.
+    """Submits one key share to this node or, with `reset`, discards the shares submitted so far. With `cluster`, a
+    threshold of shares unseals every member that this node can reach.
     """
     Seal: _grpc.UnaryUnaryMultiCallable[_sys_pb2.SealRequest, _sys_pb2.SealResponse]
-    """Drops this node's keys. It goes on voting and replicating."""
+    """Seals this node. It discards its keys but continues to vote and replicate."""
     Health: _grpc.UnaryUnaryMultiCallable[_sys_pb2.HealthRequest, _sys_pb2.HealthResponse]
     Leader: _grpc.UnaryUnaryMultiCallable[_sys_pb2.LeaderRequest, _sys_pb2.LeaderResponse]
     StepDown: _grpc.UnaryUnaryMultiCallable[_sys_pb2.StepDownRequest, _sys_pb2.StepDownResponse]
-    """Makes the leader hand leadership to another node."""
+    """Transfers leadership to another node."""
 
 @_typing.type_check_only
 class SysServiceAsyncStub(SysServiceStub):
-    """Initialisation, seal and health of a node. These calls need no token, except Seal and StepDown, which need a token
-    with `sudo` on the path.
+    """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
+    `sudo` on the path.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Init: _aio.UnaryUnaryMultiCallable[_sys_pb2.InitRequest, _sys_pb2.InitResponse]  # type: ignore[assignment]
-    """Creates the root key, splits its wrapping key into shares and makes the root token. Once per cluster; any node
-    takes the call. Shares and token are in this one answer and nowhere else.
+    """Generates the root key, splits its wrapping key into shares, and creates the root token. Any node accepts the call,
+    once per cluster. The response contains the only copy of the shares and the token.
     """
     SealStatus: _aio.UnaryUnaryMultiCallable[_sys_pb2.SealStatusRequest, _sys_pb2.SealStatusResponse]  # type: ignore[assignment]
     Unseal: _aio.UnaryUnaryMultiCallable[_sys_pb2.UnsealRequest, _sys_pb2.UnsealResponse]  # type: ignore[assignment]
-    """Gives this node one share, or with `reset` forgets the shares given so far. With `cluster`, a threshold of shares
-    unseals every member that this node reaches.
+    """Submits one key share to this node or, with `reset`, discards the shares submitted so far. With `cluster`, a
+    threshold of shares unseals every member that this node can reach.
     """
     Seal: _aio.UnaryUnaryMultiCallable[_sys_pb2.SealRequest, _sys_pb2.SealResponse]  # type: ignore[assignment]
-    """Drops this node's keys. It goes on voting and replicating."""
+    """Seals this node. It discards its keys but continues to vote and replicate."""
     Health: _aio.UnaryUnaryMultiCallable[_sys_pb2.HealthRequest, _sys_pb2.HealthResponse]  # type: ignore[assignment]
     Leader: _aio.UnaryUnaryMultiCallable[_sys_pb2.LeaderRequest, _sys_pb2.LeaderResponse]  # type: ignore[assignment]
     StepDown: _aio.UnaryUnaryMultiCallable[_sys_pb2.StepDownRequest, _sys_pb2.StepDownResponse]  # type: ignore[assignment]
-    """Makes the leader hand leadership to another node."""
+    """Transfers leadership to another node."""
 
 class SysServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Initialisation, seal and health of a node. These calls need no token, except Seal and StepDown, which need a token
-    with `sudo` on the path.
+    """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
+    `sudo` on the path.
     """
 
     @_abc_1.abstractmethod
@@ -85,8 +85,8 @@ class SysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _sys_pb2.InitRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_sys_pb2.InitResponse, _abc.Awaitable[_sys_pb2.InitResponse]]:
-        """Creates the root key, splits its wrapping key into shares and makes the root token. Once per cluster; any node
-        takes the call. Shares and token are in this one answer and nowhere else.
+        """Generates the root key, splits its wrapping key into shares, and creates the root token. Any node accepts the call,
+        once per cluster. The response contains the only copy of the shares and the token.
         """
 
     @_abc_1.abstractmethod
@@ -102,8 +102,8 @@ class SysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _sys_pb2.UnsealRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_sys_pb2.UnsealResponse, _abc.Awaitable[_sys_pb2.UnsealResponse]]:
-        """Gives this node one share, or with `reset` forgets the shares given so far. With `cluster`, a threshold of shares
-        unseals every member that this node reaches.
+        """Submits one key share to this node or, with `reset`, discards the shares submitted so far. With `cluster`, a
+        threshold of shares unseals every member that this node can reach.
         """
 
     @_abc_1.abstractmethod
@@ -112,7 +112,7 @@ class SysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _sys_pb2.SealRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_sys_pb2.SealResponse, _abc.Awaitable[_sys_pb2.SealResponse]]:
-        """Drops this node's keys. It goes on voting and replicating."""
+        """Seals this node. It discards its keys but continues to vote and replicate."""
 
     @_abc_1.abstractmethod
     def Health(
@@ -134,6 +134,6 @@ class SysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _sys_pb2.StepDownRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_sys_pb2.StepDownResponse, _abc.Awaitable[_sys_pb2.StepDownResponse]]:
-        """Makes the leader hand leadership to another node."""
+        """Transfers leadership to another node."""
 
 def add_SysServiceServicer_to_server(servicer: SysServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

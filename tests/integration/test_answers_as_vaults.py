@@ -127,7 +127,7 @@ def test_json_has_the_members_that_scripts_read(holdfast: Command, running: Runn
     assert holdfast("kv get -format=json -field=data secret/j").json == {"a": "1"}
     logged_in = holdfast("login -format=json", running.token)
     assert logged_in.json["auth"]["client_token"] == running.token
-    assert "wins over the stored token" in logged_in.err
+    assert "overrides the stored token" in logged_in.err
     assert holdfast("login -no-print", running.token, VAULT_TOKEN="").out == ""
     assert (tmp_path / ".holdfast-token").read_text().strip() == running.token
 

@@ -37,7 +37,7 @@ def test_who_holds_a_certificate_logs_in_at_every_node(running: Running, holdfas
     assert "client certificate" in holdfast("token renew", HOLDFAST_TOKEN=token, code=2)
 
     here = {"HOLDFAST_ADDR": running.cluster.addresses[0], "HOLDFAST_TOKEN": ""}
-    assert "a client certificate is needed" in holdfast(login, code=1, **here)
+    assert "requires a client certificate" in holdfast(login, code=1, **here)
     (folder := tmp_path / "other").mkdir()
     other = here | kept(later.issue(), folder)
     assert holdfast.run(login, **other).code == 2

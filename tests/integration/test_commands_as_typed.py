@@ -84,10 +84,10 @@ def test_members_and_what_join_means(running: Running, typed: Typed) -> None:
     assert "node-9" not in typed("holdfast operator raft list-peers").out
     typed(f"{nobody} -force")
     eventually(
-        lambda: "node-9 has not answered this leader once" in typed("holdfast operator raft list-peers").out,
+        lambda: "node-9 has never responded to this leader" in typed("holdfast operator raft list-peers").out,
         "the members' list says what to look at",
     )
-    assert "node-9 has not answered this leader once" in typed("holdfast operator raft autopilot state").out
+    assert "node-9 has never responded to this leader" in typed("holdfast operator raft autopilot state").out
     typed("holdfast operator raft remove-peer node-9 -yes")
     assert len(typed("holdfast operator raft list-peers").out.splitlines()) == len(peers.splitlines())
 

@@ -171,7 +171,7 @@ def test_operators_do_all_of_it_with_the_command(running: Running, holdfast: Hol
     made = last_share(partial(command, "rekey"), shares[:threshold], "keys")
     assert made["in_force"] == "pending"
     verified = (command("rekey", "-verify", "-", stdin=made["keys"][n]) for n in AGAIN * [0, 2])
-    assert any("are in force" in shown for shown in verified)
+    assert any("are now active" in shown for shown in verified)
     running.shares = made["keys"]
     logs = "".join(node.log_file.read_text() for node in running.cluster.nodes)
     assert not [secret for secret in [*shares, *made["keys"], token, began["otp"]] if secret in logs]

@@ -38,7 +38,7 @@ def test_a_provider_and_a_token_make_a_new_set_when_the_shares_are_lost(running:
     assert made["in_force"] == "pending"
     # Once more for a leader that was elected in between: it counts from none.
     verified = (holdfast("operator", "rekey", "-verify", "-", stdin=made["keys"][n]) for n in (1, 0, 1, 0))
-    assert any("are in force" in shown for shown in verified)
+    assert any("are now active" in shown for shown in verified)
     node = running.cluster.nodes[0]
     with running.client(node.api_address) as client:
         assert client.logical.read("sys/mounts").data  # by which it has heard of the new shares

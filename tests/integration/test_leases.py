@@ -182,7 +182,7 @@ def test_leases_are_looked_up_renewed_and_revoked_by_the_command(holdfast: Holdf
     assert "nothing was revoked" in holdfast("lease", "revoke", "-prefix", "clj", code=2)
     holdfast("lease", "revoke", "-prefix", "cli/creds/web")
     eventually(lambda: holdfast_list(holdfast), "the prefix is revoked")
-    assert "add -prefix" in holdfast("lease", "revoke", "-force", lease, code=1)
+    assert "requires -prefix" in holdfast("lease", "revoke", "-force", lease, code=1)
     holdfast("read", "cli/creds/web")
     holdfast("lease", "revoke", "-prefix", "-force", "-yes", "cli")
     holdfast("secrets", "disable", "-yes", "cli")

@@ -45,7 +45,7 @@ def test_secrets_arrive_with_versions_stages_and_notes(holdfast: Holdfast, serve
 
     flags = f"-source={server.endpoint} -to=secret/aws"
     assert "Nothing was changed" in holdfast(f"migrate aws {flags} -dry-run")
-    assert "Everything was compared and is the same" in holdfast(f"migrate aws {flags}")
+    assert "the target matches the source" in holdfast(f"migrate aws {flags}")
     assert holdfast.json("kv get -version=1 secret/aws/prod/db")["data"]["data"] == {
         "username": "admin",
         "port": 5432,

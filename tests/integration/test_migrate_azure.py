@@ -40,7 +40,7 @@ def test_secrets_arrive_with_versions_tags_and_times(holdfast: Holdfast, vault: 
     report = holdfast(f"migrate azure -source={vault.address} -to=secret/azure")
     assert "site: it belongs to a certificate" in report
     assert "db: copied: 1 deleted or disabled in the source came without data" in report
-    assert "Everything was compared and is the same" in report
+    assert "the target matches the source" in report
     found = holdfast.json("kv get secret/azure/db")["data"]
     assert (found["data"], found["metadata"]["version"]) == ({"value": "plain"}, 3)
     assert found["metadata"]["created_time"].startswith("2020-09-13T12:30:00")

@@ -74,7 +74,7 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     assert "Nothing was changed" in moving("migrate vault -dry-run")
     assert "web/" not in moving("kv list secret", code=2), "a dry run writes nothing"
     report = moving("migrate vault")
-    assert "Everything was compared and is the same" in report
+    assert "the target matches the source" in report
     assert "ssh/: the engine ssh is not copied" in report
     assert "vault write transit/keys/closed/config exportable=true" in report
     assert "write auth/userpass/users/NAME password=-" in report
@@ -206,7 +206,7 @@ def test_a_token_for_one_folder_is_enough(moving: Holdfast, vault: VaultServer) 
     vault.client.sys.create_or_update_acl_policy("mine", rules)
     token = vault.client.auth.token.create(policies=["mine"])["auth"]["client_token"]
     told = moving("migrate vault -path=secret/mine", VAULT_TOKEN=token)
-    assert "is the same" in told
+    assert "the target matches the source" in told
     refused = moving("migrate vault -path=secret/mine", VAULT_TOKEN="none", code=2)
     assert "denied" in refused
     refused = moving("migrate vault -path=secret", VAULT_TOKEN=token, code=2)
@@ -220,7 +220,7 @@ def test_a_token_for_one_mount_of_the_target_is_enough(moving: Holdfast, vault: 
     moving("policy write importer -", stdin=policy.replace("team/kv", "theirs/kv"))
     token = moving("token create -field=token -policy=importer")
     told = moving("migrate vault -path=secret/theirs -to=theirs/kv", HOLDFAST_TOKEN=token)
-    assert "is the same" in told
+    assert "the target matches the source" in told
     assert "no mount" in moving("migrate vault -path=secret/theirs -to=secret/theirs", HOLDFAST_TOKEN=token, code=2)
 
 

@@ -26,7 +26,7 @@ def test_a_refusal_leads_to_the_rule_that_is_missing(holdfast: Command) -> None:
     holdfast("policy write billing -", stdin='path "secret/billing/*" { capabilities = ["read"] }')
     token = holdfast("token create -policy=billing -field=token").out
     refused = holdfast("kv get secret/billing/db", HOLDFAST_TOKEN=token, code=2)
-    assert "add -output-policy to print the rule that it needs" in refused.err
+    assert "add -output-policy to print the required policy" in refused.err
     assert 'path "secret/data/billing/db"' in holdfast("kv get -output-policy secret/billing/db").out
     explained = holdfast("policy why-denied -policies=billing secret/billing/db")
     assert "read secret/data/billing/db: DENIED" in explained.out
@@ -36,8 +36,8 @@ def test_a_refusal_leads_to_the_rule_that_is_missing(holdfast: Command) -> None:
         in holdfast("policy why-denied -policies=billing -operation=list secret/billing/").out
     )
     mistyped = holdfast("policy why-denied -policies=billign,default secret/billing/db").out
-    assert "no policy is called billign: write it, or correct the name" in mistyped
-    assert "no policy is called" not in explained.out
+    assert "no policy is named billign: write it, or correct the name" in mistyped
+    assert "no policy is named" not in explained.out
     assert "read sys/mounts: DENIED" in holdfast("policy why-denied -policies=billing sys/mounts").out
 
 

@@ -53,7 +53,7 @@ def test_a_program_takes_the_place_of_the_command_with_secrets_in_its_environmen
         (["-env=A=secret/run/db#nothing"], "has no field"),
         (["-secret=secret/run/none"], "no secret is stored"),
         (["-env=A=secret/run/db"], "NAME=PATH#FIELD"),
-        ([], "no secret is asked for"),
+        ([], "no secret was specified"),
     ],
 )
 def test_what_cannot_be_had_is_said_and_nothing_runs(

@@ -80,7 +80,7 @@ def test_people_are_asked_for_the_code_by_vaults_command_and_by_this_one(
     assert code == 0, shown
     assert "You are now authenticated" in shown
     own = [str(Path(sys.executable).with_name("holdfast"))]
-    answers = [("Password", PASSWORD), ("second factor phone", phone.code)]
+    answers = [("Password", PASSWORD), ("MFA passcode for phone", phone.code)]
     code, shown = typed([*own, "login", "-method=userpass", f"username={phone.owner}"], environment, answers)
     assert code == 0, shown
     assert (tmp_path / ".holdfast-token").exists()
@@ -89,7 +89,7 @@ def test_people_are_asked_for_the_code_by_vaults_command_and_by_this_one(
 def test_scripts_bring_the_code_with_the_password(running: Running, phone: Phone) -> None:
     ada = Holdfast(running, HOLDFAST_TOKEN="")
     refused = ada(f"login -method=userpass username={phone.owner} password=-", code=1, stdin=PASSWORD)
-    assert "no terminal to ask at" in refused
+    assert "without a terminal" in refused
     line = f"login -method=userpass -token-only -mfa=phone:{phone.code()} username={phone.owner} password=-"
     token = ada(line, stdin=PASSWORD)
     assert token.startswith("hfs.")

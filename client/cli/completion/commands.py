@@ -1,7 +1,7 @@
-"""Shell completion: `holdfast completion`, `-autocomplete-install`, and the answer to a shell that asks.
+"""Shell completion: `holdfast completion`, `-autocomplete-install`, and the handling of completion requests.
 
-The shell's script hands over the line up to the cursor, in the environment, where no other user sees it. The answer is
-`files`, for the shell to complete a file's name, or `names` and one name in each further line.
+The shell script passes the line up to the cursor in the environment, where other users cannot see it. The output is
+`files`, to have the shell complete a file name, or `names` followed by one candidate per line.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from holdfast.client.cli.argv import Vocabulary, normalize
 from holdfast.client.cli.completion.scripts import PROGRAM, SCRIPTS, VARIABLE
 from holdfast.client.local_errors import LocalError
 
-# A command line as a shell reads it while it is being typed, and names as a shell wants them written. Pure.
+# Parsing of a partial command line, and shell quoting of candidates.
 
 BREAKS = " \t\n\"'@><=;|&(:"
-"""The characters after which bash takes a new word to begin, unless COMP_WORDBREAKS says otherwise."""
+"""The default of COMP_WORDBREAKS: the characters after which bash starts a new word."""
 
 _PLAIN = re.compile(r"[\w./@%+,:=-]")
 _IN_DOUBLE_QUOTES = {'"': '\\"', "\\": "\\\\", "$": "\\$", "`": "\\`", "!": "\"'!'\""}
@@ -32,10 +32,12 @@ _IN_DOUBLE_QUOTES = {'"': '\\"', "\\": "\\\\", "$": "\\$", "`": "\\`", "!": "\"'
 
 @dataclass(frozen=True)
 class Typed:
-    """A line up to the cursor. words: those before the last one, without quotes. word: the last one, maybe empty.
+    """A command line up to the cursor.
 
-    quote: the quote that is open; else empty. settled: how many characters of `word` bash leaves alone when it puts a
-    completion in.
+    words: the complete words, unquoted.
+    word: the word being completed, possibly empty.
+    quote: the open quote character, if any.
+    settled: the number of characters of `word` that bash keeps when it inserts a completion.
     """
 
     words: tuple[str, ...]
@@ -44,7 +46,7 @@ class Typed:
     settled: int = 0
 
     def in_bash(self, name: str) -> str:
-        """`name`, which begins with `word`, as bash is to put it in: the rest of it, quoted as the person began."""
+        """Return the part of `name` that bash must insert, in the quoting style that the user started."""
         rest = name[self.settled :]
         if self.quote == "'":
             return rest.replace("'", "'\\''")
@@ -54,9 +56,9 @@ class Typed:
 
 
 def read_typed(line: str, breaks: str = BREAKS) -> Typed:
-    """The words of one command up to the cursor."""
+    """Split a command line, up to the cursor, into words."""
     words: list[str] = []
-    word, quote, opened, broken = "", "", 0, 0  # the last two: where the quote was opened, and after the last break
+    word, quote, opened, broken = "", "", 0, 0  # offsets: the open quote, and the last word break
     begun = escaped = False
     for character in line:
         if escaped:
@@ -75,18 +77,20 @@ def read_typed(line: str, breaks: str = BREAKS) -> Typed:
         else:
             word, begun = word + character, True
             if character in breaks:
-                broken = len(word) - (character == "@")  # which bash keeps, for names of hosts
+                broken = len(word) - (character == "@")  # bash keeps "@" for host name completion
     return Typed(tuple(words), word, quote, opened if quote else broken)
 
 
 DEADLINE_S = 2.0
-"""After this long a shell gets nothing: a person waits for the next letter."""
+"""Completion gives up after this many seconds, because the user is waiting."""
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.argument("shell", type=click.Choice(list(SCRIPTS)))
 def completion(shell: str) -> None:
-    """Print the completion script of a shell. `holdfast -autocomplete-install` sets it up for good.
+    """Print a shell completion script.
+
+    To install completion permanently, run `holdfast -autocomplete-install`.
 
     \b
     Examples:
@@ -97,34 +101,34 @@ def completion(shell: str) -> None:
 
 
 def answer_shell(command: click.Command, app: App) -> bool:
-    """Answer the script of a shell, if it is one that asks. Returns whether it was."""
+    """Handle a completion request from a shell script. Return whether this invocation was one."""
     shell = app.environment.get(VARIABLE, "")
     if not shell:
         return False
-    timer = threading.Timer(DEADLINE_S, os._exit, (0,))  # whatever it is that hangs: a name server, a file system
+    timer = threading.Timer(DEADLINE_S, os._exit, (0,))  # covers any hang, such as DNS or a file system
     timer.daemon = True
     timer.start()
     typed = read_typed(app.environment.get("COMP_LINE", ""), app.environment.get("COMP_WORDBREAKS", BREAKS))
     print("\n".join(answer(shell, typed, command, app)), flush=True)
-    return True  # the timer runs on: closing connections may hang too
+    return True  # the timer keeps running: closing connections can hang too
 
 
 def answer(shell: str, typed: Typed, command: click.Command, app: App) -> list[str]:
-    """The lines for a shell's script. Names that would act on a terminal are left out."""
-    found = completions(typed, command, app)
-    if any(item.type in ("file", "dir") for item in found):
+    """Return the output lines for the shell script. Names with control characters are omitted."""
+    candidates = completions(typed, command, app)
+    if any(item.type in ("file", "dir") for item in candidates):
         return ["files"]
-    shown = [item for item in found if item.value.isprintable()]
+    printable = [item for item in candidates if item.value.isprintable()]
     if shell == "bash":
-        names = [typed.in_bash(item.value) for item in shown]
+        names = [typed.in_bash(item.value) for item in printable]
         if typed.quote and len(names) == 1 and names[0].endswith("/"):
-            names.append(f"{names[0]}...")  # bash closes the quote after an only name, and there is more to come
+            names.append(f"{names[0]}...")  # a single candidate would make bash close the quote
         return ["names", *names]
-    return ["names", *(f"{item.value}\t{item.help or ''}".rstrip("\t") for item in shown)]
+    return ["names", *(f"{item.value}\t{item.help or ''}".rstrip("\t") for item in printable)]
 
 
 def completions(typed: Typed, command: click.Command, app: App) -> list[CompletionItem[str]]:
-    """What the last word may become, in whole."""
+    """Return the full candidates for the last word."""
     vocabulary = Vocabulary.of_line(command, typed.words[1:])
     arguments, word, before = normalize(typed.words[1:], vocabulary), typed.word, ""
     flag, equals, _ = word.partition("=")
@@ -133,19 +137,19 @@ def completions(typed: Typed, command: click.Command, app: App) -> list[Completi
             return []
         before, word = flag + equals, f"--{word.lstrip('-')}"
     try:
-        found = ShellComplete(command, {"obj": app}, PROGRAM, VARIABLE).get_completions(arguments, word)
+        candidates = ShellComplete(command, {"obj": app}, PROGRAM, VARIABLE).get_completions(arguments, word)
     except click.ClickException:
         return []
-    return [CompletionItem(before + item.value, item.type, item.help) for item in found]
+    return [CompletionItem(before + item.value, item.type, item.help) for item in candidates]
 
 
 def install(environment: Mapping[str, str], home: Path) -> list[Path]:
-    """Set completion up for the shells that the person uses; the files written. May be repeated.
+    """Install completion for the user's shells, idempotently, and return the files written.
 
-    The script is a file of its own, which a line in the shell's start-up file reads: no program is run for it.
+    The script is a separate file that the shell's startup file sources, so shell startup runs no program.
     """
     written = []
-    for shell, (script, start_up) in _places(environment, home).items():
+    for shell, (script, start_up) in _shell_files(environment, home).items():
         if not (start_up.exists() or Path(environment.get("SHELL", "")).name == shell):
             continue
         script.parent.mkdir(parents=True, exist_ok=True)
@@ -160,9 +164,9 @@ def install(environment: Mapping[str, str], home: Path) -> list[Path]:
 
 
 def uninstall(environment: Mapping[str, str], home: Path) -> list[Path]:
-    """Take back what `install` did; the files removed or changed."""
+    """Undo `install`, and return the files removed or changed."""
     changed = []
-    for shell, (script, start_up) in _places(environment, home).items():
+    for shell, (script, start_up) in _shell_files(environment, home).items():
         if script.exists():
             script.unlink()
             changed.append(script)
@@ -172,8 +176,8 @@ def uninstall(environment: Mapping[str, str], home: Path) -> list[Path]:
     return changed
 
 
-def _places(environment: Mapping[str, str], home: Path) -> dict[str, tuple[Path, Path]]:
-    """For each shell its script, and the file or folder that shows that the shell is used."""
+def _shell_files(environment: Mapping[str, str], home: Path) -> dict[str, tuple[Path, Path]]:
+    """Return, for each shell, its script path and the file or directory that indicates the shell is in use."""
     fish = Path(environment.get("XDG_CONFIG_HOME") or home / ".config") / "fish"
     zsh = Path(environment.get("ZDOTDIR") or home)
     return {
@@ -192,11 +196,11 @@ def _text(path: Path) -> str:
 
 
 def set_up(app: App, *, installing: bool) -> None:
-    """Install or uninstall, and say what was changed. Raises LocalError when no shell is set up here."""
+    """Install or uninstall completion and print the changed files. Raises LocalError if no shell is found."""
     act, done = (install, "Written") if installing else (uninstall, "Removed from")
     changed = act(app.environment, app.home)
     if not changed and installing:
-        raise LocalError("neither bash, zsh nor fish is set up here: see `holdfast completion -h`.")
+        raise LocalError("found no bash, zsh or fish configuration. See `holdfast completion -h`.")
     for path in changed:
         click.echo(f"{done}: {path}")
-    click.echo("New shells complete `holdfast`." if installing else "New shells do not complete `holdfast`.")
+    click.echo("Completion is enabled in new shells." if installing else "Completion is disabled in new shells.")

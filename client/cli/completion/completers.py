@@ -1,8 +1,8 @@
-"""What the cluster knows, for shells to complete: names only, never a value.
+"""Completion candidates from the cluster: only names, never secret values.
 
-Each function here is the `shell_complete` of arguments and options. Whatever goes wrong, there is nothing to complete:
-a prompt is no place for errors. A token with a limited number of uses is asked about, which is free, and then left
-alone.
+Each completer is the `shell_complete` callback of an argument or option. Any error yields no candidates, so that
+nothing is printed at the prompt. A use-limited token is detected with a request that consumes no use, and is then not
+used.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
 CALL_S = 1.0
-"""How long one question may take. It is asked once."""
+"""The timeout of one request, which is not retried."""
 
 NAMES_MAX = 10_000
-"""How many names below a path are looked through."""
+"""The maximum number of names that are listed under a path."""
 
-_FREE = "sys/internal/ui/mounts"
-_ALWAYS_THERE = ("auth/", "cubbyhole/", "identity/", "sys/")
-_OF_VERSIONS = ("data/", "delete/", "destroy/", "subkeys/", "undelete/")
+_MOUNTS_PATH = "sys/internal/ui/mounts"
+_BUILTIN_PATHS = ("auth/", "cubbyhole/", "identity/", "sys/")
+_KV2_PREFIXES = ("data/", "delete/", "destroy/", "subkeys/", "undelete/")
 
 Items = list[CompletionItem[Any]]
 Completer = Callable[[click.Context, click.Parameter, str], Items]
@@ -35,7 +35,7 @@ Find = Callable[["Client", click.Context, str], Iterable[str]]
 
 
 def _completer(find: Find) -> Completer:
-    """The names that `find` gives and that begin with what was typed."""
+    """Return a completer that offers the names from `find` that start with the typed text."""
 
     def complete(context: click.Context, parameter: click.Parameter, incomplete: str) -> Items:  # noqa: ARG001
         try:
@@ -49,23 +49,23 @@ def _completer(find: Find) -> Completer:
     return complete
 
 
-def _may_ask(client: Client, path: str = "sys") -> Mapping[str, Any] | None:
-    """The mount that serves a path; None where looking around would take a use of the token."""
-    answer = client.logical.read(f"{_FREE}/{path.strip('/')}").data or {}
-    return None if answer.get("token_uses_limited", True) else answer
+def _lookup_mount(client: Client, path: str = "sys") -> Mapping[str, Any] | None:
+    """Return the mount that serves a path, or None if further requests would consume token uses."""
+    mount = client.logical.read(f"{_MOUNTS_PATH}/{path.strip('/')}").data or {}
+    return None if mount.get("token_uses_limited", True) else mount
 
 
-def _asking(find: Callable[[Client, str], Iterable[str]]) -> Completer:
-    return _completer(lambda client, _context, typed: find(client, typed) if _may_ask(client) else ())
+def _guarded_completer(find: Callable[[Client, str], Iterable[str]]) -> Completer:
+    return _completer(lambda client, _context, typed: find(client, typed) if _lookup_mount(client) else ())
 
 
 def _mounts(client: Client, kind: str) -> Mapping[str, Mapping[str, Any]]:
-    found: Mapping[str, Mapping[str, Any]] = (client.logical.read(_FREE).data or {})[kind]
+    found: Mapping[str, Mapping[str, Any]] = (client.logical.read(_MOUNTS_PATH).data or {})[kind]
     return found
 
 
 def _keys(client: Client, path: str) -> list[str]:
-    """The names below a path; none where there are none or the token may not list them."""
+    """List the keys under a path. The list is empty if there are none or listing is denied."""
     try:
         return [str(key) for key in (client.logical.list(path.strip("/")).data or {}).get("keys") or ()]
     except HoldfastError:
@@ -73,23 +73,23 @@ def _keys(client: Client, path: str) -> list[str]:
 
 
 def _directory(path: str) -> str:
-    """What is typed up to the last slash, with it."""
+    """Return the path up to and including its last slash."""
     return path[: path.rfind("/") + 1]
 
 
 def listed(path: str) -> Completer:
-    """The names that a fixed path lists."""
-    return _asking(lambda client, _: _keys(client, path))
+    """Return a completer that lists a fixed path."""
+    return _guarded_completer(lambda client, _: _keys(client, path))
 
 
 def plugins(kind: str) -> Completer:
-    """The types of plug-ins of a kind: "secret", "auth" or "audit"."""
+    """Return a completer for the plug-in types of one kind: "secret", "auth" or "audit"."""
 
     def find(client: Client, _typed: str) -> list[str]:
         catalog = (client.logical.read("sys/plugins/catalog").data or {})["detailed"]
         return [entry["name"] for entry in catalog if entry["type"] == kind]
 
-    return _asking(find)
+    return _guarded_completer(find)
 
 
 def _namespaces(client: Client, typed: str) -> Iterable[str]:
@@ -103,7 +103,7 @@ def _leases(client: Client, typed: str) -> Iterable[str]:
 
 
 def _secrets_below(client: Client, mount: str, typed: str) -> Iterable[str]:
-    """Paths in a mount with versions, below the directory that is typed."""
+    """List the secrets of a KV version 2 mount under the typed directory."""
     within = _directory(typed)
     return (within + name for name in islice(client.kv.list(within.strip("/"), mount=mount.strip("/")), NAMES_MAX))
 
@@ -113,11 +113,11 @@ def _versioned(mount: Mapping[str, Any]) -> bool:
 
 
 def _kv_paths(client: Client, context: click.Context, typed: str) -> Iterable[str]:
-    """`secret/myapp/db`, or with -mount=secret `myapp/db`."""
+    """Complete `secret/myapp/db`, or `myapp/db` with -mount=secret."""
     named = str(context.params.get("mount") or "").strip("/")
     path = f"{named}/{typed}" if named else typed
     if "/" in path:
-        mount = _may_ask(client, _directory(path))
+        mount = _lookup_mount(client, _directory(path))
         if mount is None:
             return ()
         base = str(mount["path"])
@@ -128,7 +128,7 @@ def _kv_paths(client: Client, context: click.Context, typed: str) -> Iterable[st
             else:
                 found = (_directory(below) + key for key in _keys(client, _directory(path)))
             return ((base + name).removeprefix(f"{named}/" if named else "") for name in found)
-    return _kv_mounts(client, context, typed) if _may_ask(client) else ()
+    return _kv_mounts(client, context, typed) if _lookup_mount(client) else ()
 
 
 def _kv_mounts(client: Client, _context: click.Context, _typed: str) -> Iterable[str]:
@@ -136,53 +136,55 @@ def _kv_mounts(client: Client, _context: click.Context, _typed: str) -> Iterable
 
 
 def _any_path(client: Client, _context: click.Context, typed: str) -> Iterable[str]:
-    """Paths as `holdfast read` takes them: mounts, what their engines declare, and what is listed there."""
+    """Complete API paths: mounts, the paths that their engines declare, and listed keys."""
     within = _directory(typed)
-    mount = _may_ask(client, within or "sys")
+    mount = _lookup_mount(client, within or "sys")
     if mount is None:
         return
-    yield from _ALWAYS_THERE
+    yield from _BUILTIN_PATHS
     yield from _mounts(client, "secret")
     yield from (f"auth/{path}" for path in _mounts(client, "auth"))
     if not within:
         return
     base = str(mount["path"])
     below = within.removeprefix(base)
-    answer = client.logical.read(f"sys/internal/help/{base.strip('/')}").data or {}
-    yield from (base + spec["pattern"].partition("{")[0] for spec in answer["paths"])
-    kind = next((kind for kind in _OF_VERSIONS if below.startswith(kind)), "")
+    response = client.logical.read(f"sys/internal/help/{base.strip('/')}").data or {}
+    yield from (base + spec["pattern"].partition("{")[0] for spec in response["paths"])
+    kind = next((kind for kind in _KV2_PREFIXES if below.startswith(kind)), "")
     if _versioned(mount) and kind:
         yield from (f"{base}{kind}{name}" for name in _secrets_below(client, base, below.removeprefix(kind)))
     else:
         yield from (within + key for key in _keys(client, within))
 
 
-def _members(client: Client, context: click.Context, _typed: str) -> Iterable[str]:
-    """The members that the path takes, as `name=`."""
+def _parameters(client: Client, context: click.Context, _typed: str) -> Iterable[str]:
+    """Complete the path's parameters as `name=`."""
     path = str(context.params.get("path") or "").strip("/")
-    if not path or not _may_ask(client, path):
+    if not path or not _lookup_mount(client, path):
         return ()
-    answer = client.logical.read(f"sys/internal/help/{path}").data or {}
-    operations = [operation for spec in answer["paths"] for operation in spec["operations"].items()]
+    response = client.logical.read(f"sys/internal/help/{path}").data or {}
+    operations = [operation for spec in response["paths"] for operation in spec["operations"].items()]
     return (f"{name}=" for kind, declared in operations if kind in ("create", "update") for name in declared["members"])
 
 
 def data(context: click.Context, parameter: click.Parameter, incomplete: str) -> Items:
-    """What follows `@` is a file; before that, for `holdfast write`, the members that the path takes."""
+    """Complete a file name after `@`, and otherwise the path's parameters for `holdfast write`."""
     name, equals, value = incomplete.partition("=")
     if (value if equals else name).startswith("@"):
         return [CompletionItem(incomplete, type="file")]
-    return _completer(_members)(context, parameter, incomplete) if context.command.name == "write" else []
+    return _completer(_parameters)(context, parameter, incomplete) if context.command.name == "write" else []
 
 
 kv_paths = _completer(_kv_paths)
 any_path = _completer(_any_path)
-mounts = _asking(lambda client, _: _mounts(client, "secret"))
-mount_names = _asking(lambda client, _: (path.rstrip("/") for path in _mounts(client, "secret")))
-auth_mounts = _asking(lambda client, _: _mounts(client, "auth"))
-namespaces = _asking(_namespaces)
-leases = _asking(_leases)
+mounts = _guarded_completer(lambda client, _: _mounts(client, "secret"))
+mount_names = _guarded_completer(lambda client, _: (path.rstrip("/") for path in _mounts(client, "secret")))
+auth_mounts = _guarded_completer(lambda client, _: _mounts(client, "auth"))
+namespaces = _guarded_completer(_namespaces)
+leases = _guarded_completer(_leases)
 policies = listed("sys/policies/acl")
-audit_devices = _asking(lambda client, _: client.logical.read("sys/audit").data or {})
-peers = _asking(lambda client, _: (peer.node_id for peer in client.raft.list_peers().peers))
-seal_providers = _asking(lambda client, _: (provider.name for provider in client.seal_providers.list().providers))
+audit_devices = _guarded_completer(lambda client, _: client.logical.read("sys/audit").data or {})
+peers = _guarded_completer(lambda client, _: (peer.node_id for peer in client.raft.list_peers().peers))
+seal_providers = _guarded_completer(
+    lambda client, _: (provider.name for provider in client.seal_providers.list().providers)
+)

@@ -1,10 +1,10 @@
-"""What each shell reads to complete `holdfast`. The scripts only carry words; `commands.py` knows them."""
+"""The completion script for each shell. The scripts only relay words; the logic is in `commands.py`."""
 
 from __future__ import annotations
 
 PROGRAM = "holdfast"
 VARIABLE = "_HOLDFAST_COMPLETE"
-"""Set by the scripts: the shell that asks."""
+"""The environment variable that the scripts set to the name of their shell."""
 
 _BASH = """\
 # Completion of holdfast for bash.

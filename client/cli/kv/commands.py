@@ -1,4 +1,4 @@
-"""`holdfast kv`: versioned secrets."""
+"""`holdfast kv`: commands for the key/value secrets engine."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def kv() -> None:
-    """Put, get and manage secrets, versioned or not.
+    """Read, write and manage key/value secrets.
 
     \b
     Examples:
@@ -41,17 +41,26 @@ class Versions(click.ParamType[list[int]]):
     name = "versions"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> list[int]:
-        """The numbers that `value` lists; a usage error for anything else."""
+        """Parse the version numbers, or fail with a usage error."""
         if isinstance(value, list):
             return value
         if not re.fullmatch(r"[1-9]\d{0,18}(,[1-9]\d{0,18})*", value):
-            self.fail("write version numbers separated by commas, as 1,2", param, ctx)
+            self.fail("expected comma-separated version numbers, such as 1,2", param, ctx)
         return [int(number) for number in value.split(",")]
 
 
-_cas = click.option("--cas", type=click.IntRange(0), metavar="N", help="Only if N is the current version; 0: if new.")
+_cas = click.option(
+    "--cas",
+    type=click.IntRange(0),
+    metavar="N",
+    help="Check-and-set: write only if the current version is N (0: new secret).",
+)
 _versions = click.option(
-    "--versions", type=Versions(), multiple=True, metavar="N,N", help="The versions meant; may be repeated."
+    "--versions",
+    type=Versions(),
+    multiple=True,
+    metavar="N,N",
+    help="Comma-separated version numbers. Can be repeated.",
 )
 _path = click.argument("path", shell_complete=completers.kv_paths)
 
@@ -66,8 +75,9 @@ _path = click.argument("path", shell_complete=completers.kv_paths)
 def put(app: App, path: str, data: tuple[str, ...], cas: int | None, mount: str, field: str) -> None:
     """Write a new version of a secret.
 
-    A value is taken literally, from a file (key=@file), or from standard input (key=-, asked for unseen on a
-    terminal). @file.json or - alone is the whole secret as a JSON object. \\@ and \\- begin literal values.
+    A value is literal, read from a file (key=@file), or read from standard input (key=-, which prompts without echo on
+    a terminal). @file.json or - alone supplies the whole secret as a JSON object. Use \\@ and \\- to start a literal
+    value with @ or -.
 
     \b
     Examples:
@@ -77,7 +87,7 @@ def put(app: App, path: str, data: tuple[str, ...], cas: int | None, mount: str,
     """
     mount_and_path(mount, path)
     if not data:
-        raise LocalError("no data was given. Write key=value, key=@file, key=- or @file.json.", field="data")
+        raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     members = app.data(data).members
     with app.client() as client:
         place = locate(app, client, mount, path) if cas is None else locate_versioned(app, client, mount, path)
@@ -91,11 +101,11 @@ def put(app: App, path: str, data: tuple[str, ...], cas: int | None, mount: str,
 @kv.command(context_settings=SETTINGS)
 @_path
 @click.argument("data", nargs=-1, shell_complete=completers.data)
-@click.option("--remove-data", multiple=True, metavar="KEY", help="Remove this key; may be repeated.")
+@click.option("--remove-data", multiple=True, metavar="KEY", help="Key to remove from the secret. Can be repeated.")
 @click.option(
     "--method",
     type=click.Choice(["patch", "rw"]),
-    help='Needing the capability "patch", or reading and writing.  [default: what the token may]',
+    help='"patch" needs the patch capability; "rw" reads and then writes.  [default: patch, or rw if patch is denied]',
 )
 @_cas
 @mount_option
@@ -111,7 +121,7 @@ def patch(
     mount: str,
     field: str,
 ) -> None:
-    """Change some keys of a secret's current version and leave the others as they are.
+    """Update some keys of a secret, keeping the others.
 
     \b
     Examples:
@@ -124,7 +134,7 @@ def patch(
         raise LocalError(f"the key {both[0]!r} is both set and removed.", field="data")
     members.update(dict.fromkeys(remove_data))
     if not members:
-        raise LocalError("no data was given. Write key=value, key=@file, key=- or @file.json.", field="data")
+        raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     with app.client() as client:
         place = locate_versioned(app, client, mount, path)
         written = patch_secret(app, client, place, members, cas=cas, method=method)
@@ -134,7 +144,11 @@ def patch(
 @kv.command(context_settings=SETTINGS)
 @_path
 @click.option(
-    "--version", type=click.IntRange(0), default=0, metavar="N", help="This version, not the current one; 0 for that."
+    "--version",
+    type=click.IntRange(0),
+    default=0,
+    metavar="N",
+    help="Version to read.  [default: 0, the current version]",
 )
 @mount_option
 @field_option
@@ -156,38 +170,40 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
         try:
             secret = client.kv.get(place.name, version=version, mount=place.mount)
         except NotFound as missing:
-            if "no secret is stored" not in missing.message:  # but no such version, mount or namespace
+            if "no secret is stored" not in missing.message:  # a version, mount or namespace is missing
                 raise
-            raise NotFound(f"{missing.message}: {place.path}. {_what_is_there(place, path)}") from None
+            raise NotFound(f"{missing.message}: {place.path}. {_not_found_hint(place, path)}") from None
     if field:
         if secret.data is None:
-            raise NotFound(_without_data(secret))
-        # As Vault has it: "data" is the whole secret, unless it has a key of that name.
+            raise NotFound(_explain_missing_data(secret))
+        # As in Vault, "data" selects the whole secret unless the secret has a key with that name.
         app.show_field({"data": secret.data} | secret.data, field)
         return
     if secret.data is None:
-        app.warn(_without_data(secret))
+        app.warn(_explain_missing_data(secret))
     value = envelope(None, {"data": secret.data, "metadata": secret_metadata(secret)})
     app.show(value, lambda: _secret_text(secret))
 
 
-def _what_is_there(place: Place, typed: str) -> str:
-    """What to type for a path at which no secret is."""
+def _not_found_hint(place: Place, typed: str) -> str:
+    """Return a hint for a path that has no secret."""
     part, _, below = place.name.partition("/")
     if part in ("data", "metadata") and below:
-        return f"Only the API and policies have {part}/ in it: `holdfast kv get {place.mount}/{below}`."
+        return f"Only API and policy paths include {part}/. Use `holdfast kv get {place.mount}/{below}`."
     folder = place.path if typed.endswith("/") else place.path.rpartition("/")[0]
-    return f"See what is there: `holdfast kv list {folder}/`."
+    return f"List the existing secrets with `holdfast kv list {folder}/`."
 
 
 @kv.command("list", context_settings=SETTINGS)
 @click.argument("path", default="", shell_complete=completers.kv_paths)
-@click.option("--recursive", is_flag=True, help="The paths of all secrets at any depth.")
-@click.option("--filtered", is_flag=True, help="Leave out what the token may neither read nor list.")
+@click.option("--recursive", is_flag=True, help="List secrets at every depth.")
+@click.option("--filtered", is_flag=True, help="Omit keys that the token can neither read nor list.")
 @mount_option
 @pass_app
 def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> None:  # noqa: FBT001
-    """List the names directly below a path; a name ending in / has names below it.
+    """List the keys under a path.
+
+    A key that ends in / is a folder.
 
     \b
     Examples:
@@ -198,12 +214,12 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
     with app.client() as client:
         place = locate(app, client, mount, path, whole_mount=True)
         if place.versioned:
-            found = client.kv.list(place.name, recursive=recursive, filtered=filtered, mount=place.mount)
+            names = client.kv.list(place.name, recursive=recursive, filtered=filtered, mount=place.mount)
         else:
-            found = list_plain(client, place, recursive=recursive, filtered=filtered)
-        keys = sorted(found)
+            names = list_plain(client, place, recursive=recursive, filtered=filtered)
+        keys = sorted(names)
     if not keys:
-        raise NotFound("there are no names below this path.")
+        raise NotFound("no keys exist under this path.")
     app.show(keys, lambda: table(["Keys"], [[key] for key in keys]))
 
 
@@ -213,22 +229,25 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
 @mount_option
 @pass_app
 def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> None:
-    """Delete versions, by default the current one. `kv undelete -versions=N` brings them back.
+    """Soft-delete versions of a secret.
+
+    The default is the current version. `kv undelete -versions=N` restores deleted versions. On a KV version 1 mount,
+    the secret is deleted permanently.
 
     \b
     Examples:
       holdfast kv delete secret/myapp/db
       holdfast kv delete -versions=1,2 secret/myapp/db
     """
-    chosen = _all(versions)
+    chosen = _merge_versions(versions)
     with app.client() as client:
         place = locate_versioned(app, client, mount, path) if chosen else locate(app, client, mount, path)
         if not place.versioned:
             delete_plain(app, client, place)
             return
         client.kv.delete(place.name, chosen, mount=place.mount)
-    app.say(f"Deleted {_named(chosen) if chosen else 'the current version'} of {place.path}, if it was there.")
-    app.say("To bring back what was deleted: holdfast kv undelete -versions=N PATH.")
+    app.say(f"Deleted {_format_versions(chosen) if chosen else 'the current version'} of {place.path}, if it existed.")
+    app.say("To restore a deleted version: holdfast kv undelete -versions=N PATH.")
 
 
 @kv.command(context_settings=SETTINGS)
@@ -237,17 +256,17 @@ def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> 
 @mount_option
 @pass_app
 def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> None:
-    """Bring deleted versions back.
+    """Restore soft-deleted versions of a secret.
 
     \b
     Example:
       holdfast kv undelete -versions=3 secret/myapp/db
     """
-    chosen = _required(versions)
+    chosen = _require_versions(versions)
     with app.client() as client:
         place = locate_versioned(app, client, mount, path)
         client.kv.undelete(place.name, chosen, mount=place.mount)
-    app.say(f"Undeleted {_named(chosen)}.")
+    app.say(f"Undeleted {_format_versions(chosen)}.")
 
 
 @kv.command(context_settings=SETTINGS)
@@ -257,29 +276,29 @@ def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -
 @yes_option
 @pass_app
 def destroy(app: App, path: str, versions: tuple[list[int], ...], mount: str, yes: bool) -> None:  # noqa: FBT001
-    """Remove the data of versions for good.
+    """Permanently destroy versions of a secret.
 
     \b
     Example:
       holdfast kv destroy -versions=1,2 secret/myapp/db
     """
     mount_and_path(mount, path)
-    chosen = _required(versions)
-    app.confirm(f"This removes {_named(chosen)} for good.", yes=yes)
+    chosen = _require_versions(versions)
+    app.confirm(f"This permanently destroys {_format_versions(chosen)}.", yes=yes)
     with app.client() as client:
         place = locate_versioned(app, client, mount, path)
         client.kv.destroy(place.name, chosen, mount=place.mount)
-    app.say(f"Destroyed {_named(chosen)}.")
+    app.say(f"Destroyed {_format_versions(chosen)}.")
 
 
 @kv.command(context_settings=SETTINGS)
 @_path
-@click.option("--version", type=click.IntRange(1), metavar="N", required=True, help="The version to go back to.")
+@click.option("--version", type=click.IntRange(1), metavar="N", required=True, help="Version to roll back to.")
 @mount_option
 @field_option
 @pass_app
 def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
-    """Write an earlier version's data again, as a new version.
+    """Restore an earlier version as a new version.
 
     \b
     Example:
@@ -292,28 +311,28 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
         earlier = reading.kv.get(name, version=version, mount=where)
         if earlier.data is None:
             gone = "destroyed" if earlier.destroyed else "deleted"
-            raise FailedPrecondition(f"version {version} is {gone}, so there is nothing to go back to.")
+            raise FailedPrecondition(f"cannot roll back: version {version} is {gone}.")
         written = client.kv.put(name, earlier.data, cas=current, mount=where)
     _show_version(app, written, field)
 
 
-def _all(versions: tuple[list[int], ...]) -> list[int]:
-    """What all the flags name, each version once."""
+def _merge_versions(versions: tuple[list[int], ...]) -> list[int]:
+    """Merge the values of all -versions flags, without duplicates."""
     return list(dict.fromkeys(number for given in versions for number in given))
 
 
-def _required(versions: tuple[list[int], ...]) -> list[int]:
+def _require_versions(versions: tuple[list[int], ...]) -> list[int]:
     if not versions:
-        raise LocalError("say which versions are meant, as -versions=1,2.", field="versions")
-    return _all(versions)
+        raise LocalError("specify the versions, such as -versions=1,2.", field="versions")
+    return _merge_versions(versions)
 
 
-def _named(versions: list[int]) -> str:
+def _format_versions(versions: list[int]) -> str:
     return f"version{'s' if len(versions) > 1 else ''} {', '.join(map(str, versions))}"
 
 
 def secret_metadata(secret: KvSecret) -> dict[str, Any]:
-    """A secret's metadata, as programs get it."""
+    """Return a secret's metadata as it appears in JSON output."""
     return {
         "created_time": timestamp(secret.created_time),
         "custom_metadata": dict(secret.custom_metadata) or None,
@@ -336,11 +355,11 @@ def _show_version(app: App, written: KvVersion, field: str) -> None:
         app.show(envelope(None, facts), lambda: pairs(facts | {"deletion_time": written.deletion_time}))
 
 
-def _without_data(secret: KvSecret) -> str:
-    """Why there is nothing to show of a version, and whether it can be brought back."""
+def _explain_missing_data(secret: KvSecret) -> str:
+    """Explain why a version has no data, and whether it can be restored."""
     if secret.destroyed:
-        return f"version {secret.version} is destroyed: its data is gone."
-    return f"version {secret.version} is deleted; `holdfast kv undelete -versions={secret.version}` brings it back."
+        return f"version {secret.version} is destroyed and cannot be restored."
+    return f"version {secret.version} is deleted; restore it with `holdfast kv undelete -versions={secret.version}`."
 
 
 def _secret_text(secret: KvSecret) -> str:
@@ -356,7 +375,9 @@ def _secret_text(secret: KvSecret) -> str:
 @click.argument("mount_path", metavar="MOUNT", shell_complete=completers.mounts)
 @pass_app
 def enable_versioning(app: App, mount_path: str) -> None:
-    """Turn on versions in a mount that has none. What is there becomes version 1; nothing is moved or blocked.
+    """Enable versioning on a KV version 1 mount.
+
+    Existing secrets become version 1. No data is moved, and the mount stays available.
 
     \b
     Example:
@@ -364,4 +385,4 @@ def enable_versioning(app: App, mount_path: str) -> None:
     """
     mount = mount_path.strip("/")
     app.write(f"sys/mounts/{mount}/tune", {"options": {"version": "2"}})
-    app.say(f"Secrets at {mount}/ have versions.")
+    app.say(f"Enabled versioning at {mount}/.")

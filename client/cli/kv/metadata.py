@@ -1,4 +1,4 @@
-"""`holdfast kv metadata`: what is known about a secret except its data, and how it is kept."""
+"""`holdfast kv metadata`: a secret's metadata and retention settings."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def metadata() -> None:
-    """Read and change a secret's metadata, or remove the secret whole.
+    """Read, change or delete a secret's metadata.
 
     \b
     Example:
@@ -56,18 +56,18 @@ def get(app: App, path: str, mount: str, field: str) -> None:
         app.show(envelope(None, facts), lambda: _text(facts))
 
 
-_MAX_VERSIONS = "How many versions are kept; 0: the default, 10."
-_DELETE_AFTER = "Delete new versions at this age, e.g. 720h; 0: never."
+_MAX_VERSIONS = "Number of versions to keep (0: the default, 10)."
+_DELETE_AFTER = "Soft-delete new versions after this duration, e.g. 720h (0: never)."
 
 _SETTINGS = (
     click.option("--max-versions", type=click.IntRange(0), metavar="N", help=_MAX_VERSIONS),
-    click.option("--cas-required/--no-cas-required", default=None, help="Refuse puts without -cas."),
+    click.option("--cas-required/--no-cas-required", default=None, help="Require -cas on every write to the secret."),
     click.option("--delete-version-after", metavar="DURATION", help=_DELETE_AFTER),
 )
 
 
-def _how_it_is_kept(command: F) -> F:
-    """The flags that say how a secret is kept."""
+def _settings_options(command: F) -> F:
+    """Add the flags for a secret's retention and check-and-set settings."""
     for option in reversed(_SETTINGS):
         command = option(command)
     return command
@@ -75,21 +75,23 @@ def _how_it_is_kept(command: F) -> F:
 
 @metadata.command(context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.kv_paths)
-@_how_it_is_kept
+@_settings_options
 @click.option(
-    "--custom-metadata", multiple=True, metavar="KEY=VALUE", help="Replaces the custom metadata; may be repeated."
+    "--custom-metadata", multiple=True, metavar="KEY=VALUE", help="Replace the custom metadata. Can be repeated."
 )
 @mount_option
 @pass_app
-def put(app: App, /, path: str, custom_metadata: tuple[str, ...], mount: str, **kept: Any) -> None:
-    """Change how a secret is kept; what is not mentioned stays as it is.
+def put(app: App, /, path: str, custom_metadata: tuple[str, ...], mount: str, **options: Any) -> None:
+    """Set a secret's metadata.
+
+    Settings that you omit are unchanged.
 
     \b
     Example:
       holdfast kv metadata put -max-versions=20 -custom-metadata=owner=payments secret/myapp/db
     """
     mount_and_path(mount, path)
-    custom, settings = _custom(custom_metadata), _checked(kept)
+    custom, settings = _custom(custom_metadata), _parse_settings(options)
     with app.client() as client:
         place = locate_versioned(app, client, mount, path)
         client.kv.put_metadata(place.name, custom_metadata=custom or None, mount=place.mount, **settings)
@@ -98,9 +100,13 @@ def put(app: App, /, path: str, custom_metadata: tuple[str, ...], mount: str, **
 
 @metadata.command(context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.kv_paths)
-@_how_it_is_kept
-@click.option("--custom-metadata", multiple=True, metavar="KEY=VALUE", help="Set this key; may be repeated.")
-@click.option("--remove-custom-metadata", multiple=True, metavar="KEY", help="Remove this key; may be repeated.")
+@_settings_options
+@click.option(
+    "--custom-metadata", multiple=True, metavar="KEY=VALUE", help="Custom metadata key to set. Can be repeated."
+)
+@click.option(
+    "--remove-custom-metadata", multiple=True, metavar="KEY", help="Custom metadata key to remove. Can be repeated."
+)
 @mount_option
 @pass_app
 def patch(
@@ -110,9 +116,11 @@ def patch(
     custom_metadata: tuple[str, ...],
     remove_custom_metadata: tuple[str, ...],
     mount: str,
-    **kept: Any,
+    **options: Any,
 ) -> None:
-    """Change some of what is known about a secret and leave the rest as it is. Needs the capability "patch".
+    """Update part of a secret's metadata.
+
+    Uses the "patch" capability, and falls back to a read and a write without it.
 
     \b
     Examples:
@@ -120,27 +128,33 @@ def patch(
       holdfast kv metadata patch -max-versions=20 secret/myapp/db
     """
     mount_and_path(mount, path)
-    changes = {name: value for name, value in kept.items() if value is not None}
+    changes = {name: value for name, value in options.items() if value is not None}
     if custom := {**_custom(custom_metadata), **dict.fromkeys(remove_custom_metadata)}:
         changes["custom_metadata"] = custom
     if not changes:
-        raise LocalError("say what to change: -custom-metadata=key=value or -max-versions=N.", field="custom_metadata")
-    _checked(kept)
+        raise LocalError(
+            "specify a change, such as -custom-metadata=key=value or -max-versions=N.", field="custom_metadata"
+        )
+    _parse_settings(options)
     with app.client() as client:
         place = locate_versioned(app, client, mount, path)
         try:
             client.logical.patch(f"{place.mount}/metadata/{place.name}", changes)
-        except (PermissionDenied, Unimplemented) as refused:
-            _read_and_write(app, client, place, changes, refused)
+        except (PermissionDenied, Unimplemented) as denial:
+            _read_and_write(app, client, place, changes, denial)
     app.say("Metadata written.")
 
 
 def _read_and_write(
-    app: App, client: Client, place: Place, changes: dict[str, Any], refused: PermissionDenied | Unimplemented
+    app: App, client: Client, place: Place, changes: dict[str, Any], denial: PermissionDenied | Unimplemented
 ) -> None:
-    """For a token without the capability "patch", and a node of an earlier version. When somebody else changes it in
-    between, the last one to write wins."""
-    settings = _checked({name: changes.get(name) for name in ("max_versions", "cas_required", "delete_version_after")})
+    """Patch by reading and writing, for tokens without the "patch" capability and for older nodes.
+
+    With a concurrent update, the last writer wins.
+    """
+    settings = _parse_settings(
+        {name: changes.get(name) for name in ("max_versions", "cas_required", "delete_version_after")}
+    )
     try:
         if custom := changes.get("custom_metadata"):
             with app.preparing(client) as reading:
@@ -148,15 +162,15 @@ def _read_and_write(
             custom = {name: value for name, value in {**known, **custom}.items() if value is not None}
         client.kv.put_metadata(place.name, custom_metadata=custom, mount=place.mount, **settings)
     except PermissionDenied:
-        raise refused from None
+        raise denial from None
 
 
-def _checked(kept: Mapping[str, Any]) -> dict[str, Any]:
-    """How a secret is to be kept, as the client takes it. Raises LocalError for what is no duration."""
-    after = kept["delete_version_after"]
+def _parse_settings(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert the settings to client arguments. Raises LocalError for an invalid duration."""
+    after = options["delete_version_after"]
     if after is None:
-        return dict(kept)
-    return {**kept, "delete_version_after": parse_duration(after, field="-delete-version-after")}
+        return dict(options)
+    return {**options, "delete_version_after": parse_duration(after, field="-delete-version-after")}
 
 
 def _custom(given: tuple[str, ...]) -> dict[str, str]:
@@ -169,18 +183,18 @@ def _custom(given: tuple[str, ...]) -> dict[str, str]:
 @yes_option
 @pass_app
 def delete(app: App, path: str, mount: str, yes: bool) -> None:  # noqa: FBT001
-    """Remove a secret whole: all versions and their metadata, for good.
+    """Permanently delete a secret and all its versions.
 
     \b
     Example:
       holdfast kv metadata delete secret/myapp/db
     """
     mount_and_path(mount, path)
-    app.confirm("This removes the secret with all its versions for good.", yes=yes)
+    app.confirm("This permanently deletes the secret and all its versions.", yes=yes)
     with app.client() as client:
         place = locate_versioned(app, client, mount, path)
         client.kv.delete_metadata(place.name, mount=place.mount)
-    app.say("The secret and all its versions are gone.")
+    app.say("Deleted the secret and all its versions.")
 
 
 def _facts(known: KvMetadata) -> dict[str, Any]:

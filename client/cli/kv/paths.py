@@ -1,4 +1,4 @@
-"""Where a secret is: `secret/myapp/db`, or `-mount=secret myapp/db`."""
+"""Resolves a secret's location from `secret/myapp/db` or `-mount=secret myapp/db`."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ if TYPE_CHECKING:
 
 
 def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple[str, str]:
-    """The mount and the path below it. Without a mount, the path's first segment names it.
+    """Split into the mount and the path under it. Without `mount`, the first path segment is the mount.
 
-    whole_mount: the path may be the mount itself. Raises LocalError when the path names no secret.
+    Raises LocalError if the path names no secret, unless `whole_mount` allows a bare mount.
     """
     rest = path.strip("/")
     if not mount.strip("/"):
         mount, _, rest = rest.partition("/")
     if not mount.strip("/") or not (rest or whole_mount):
         raise LocalError(
-            "the path names no secret. Write the mount and the path below it, as secret/myapp/db, "
-            "or name the mount with -mount.",
+            "the path does not name a secret. Include the mount, as in secret/myapp/db, or specify the mount"
+            " with -mount.",
             field="path",
         )
     return mount.strip("/"), rest
@@ -32,8 +32,12 @@ def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple
 
 @dataclass(frozen=True)
 class Place:
-    """Where a secret is. mount: the engine's, which may have several segments. name: the path below it. versioned:
-    whether the mount keeps versions."""
+    """The location of a secret.
+
+    mount: the engine's mount path, which may have several segments.
+    name: the path under the mount.
+    versioned: whether the mount is KV version 2.
+    """
 
     mount: str
     name: str
@@ -41,41 +45,43 @@ class Place:
 
     @property
     def path(self) -> str:
-        """The whole path."""
+        """The full path, including the mount."""
         return f"{self.mount}/{self.name}".rstrip("/")
 
 
 def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool = False) -> Place:
-    """Where a secret is, as the cluster knows its mounts. It shows every token the mounts that it may see; for one
-    that may not see this one, what it asks for is refused in any case. Raises LocalError as `mount_and_path`."""
-    supposed = Place(*mount_and_path(mount, path, whole_mount=whole_mount))
-    whole = f"{mount.strip('/')}/{path.strip('/')}".strip("/") if mount.strip("/") else supposed.path
+    """Resolve a secret's location by looking up its mount. Raises LocalError like `mount_and_path`.
+
+    If the token cannot see the mount, the location is guessed: the request will be denied anyway.
+    """
+    guess = Place(*mount_and_path(mount, path, whole_mount=whole_mount))
+    whole = f"{mount.strip('/')}/{path.strip('/')}".strip("/") if mount.strip("/") else guess.path
     try:
         with app.preparing(client) as reading:
-            answer = reading.logical.read(f"sys/internal/ui/mounts/{mount.strip('/') or whole}").data or {}
+            response = reading.logical.read(f"sys/internal/ui/mounts/{mount.strip('/') or whole}").data or {}
     except (NotFound, PermissionDenied, Unimplemented):
-        return supposed
+        return guess
     except HoldfastError:
-        if app.shows_requests:  # which works without a cluster
-            return supposed
+        if app.shows_requests:  # printing a request needs no cluster
+            return guess
         raise
-    found = str(answer["path"]).strip("/")
-    if mount.strip("/") not in ("", found):
-        return supposed
-    name = whole.removeprefix(found).strip("/")
+    mount_path = str(response["path"]).strip("/")
+    if mount.strip("/") not in ("", mount_path):
+        return guess
+    name = whole.removeprefix(mount_path).strip("/")
     if not name and not whole_mount:
-        raise LocalError(f"{found}/ is a mount: write the path of a secret after it.", field="path")
-    versioned = answer["type"] == "kv" and (answer.get("options") or {}).get("version") != "1"
-    return Place(found, name, versioned)
+        raise LocalError(f"{mount_path}/ is a mount. Append the path of a secret.", field="path")
+    versioned = response["type"] == "kv" and (response.get("options") or {}).get("version") != "1"
+    return Place(mount_path, name, versioned)
 
 
 def locate_versioned(app: App, client: Client, mount: str, path: str) -> Place:
-    """As `locate`, for what only a mount with versions can do. Raises LocalError for another one."""
+    """Resolve a location like `locate`, and raise LocalError if the mount is not versioned."""
     place = locate(app, client, mount, path)
     if not place.versioned:
         raise LocalError(
-            f"secrets at {place.mount}/ have no versions, which this needs: turn them on with"
-            f" `holdfast kv enable-versioning {place.mount}`.",
+            f"this command needs versioning, which {place.mount}/ does not have. Enable it with `holdfast kv"
+            f" enable-versioning {place.mount}`.",
             field="path",
         )
     return place

@@ -1,4 +1,4 @@
-"""What `holdfast kv` does in more than one call: changing a part of a secret, and all on a mount without versions."""
+"""`holdfast kv` operations on KV version 1 mounts, and patching with a read-and-write fallback."""
 
 from __future__ import annotations
 
@@ -18,45 +18,45 @@ _PAGE = 1000
 
 
 def put_plain(app: App, client: Client, place: Place, members: Mapping[str, Any]) -> None:
-    """Write the secret."""
+    """Write a secret to a KV version 1 mount."""
     client.logical.write(place.path, members)
-    app.say(f"Written. Secrets at {place.mount}/ have no versions: what was there before is replaced.")
+    app.say(f"Written. {place.mount}/ is not versioned, so any previous value was replaced.")
 
 
 def show_plain(app: App, client: Client, place: Place, field: str) -> None:
-    """Read the secret and show it."""
-    answer = client.logical.read(place.path)
-    data = answer.data or {}
+    """Read and print a secret from a KV version 1 mount."""
+    response = client.logical.read(place.path)
+    data = response.data or {}
     if field:
         app.show_field(data, field)
         return
     text = pairs(data)
     heading = section("Data", max(len(line) for line in text.splitlines()))
-    app.show(envelope(answer, data), lambda: f"{heading}\n{text}")
+    app.show(envelope(response, data), lambda: f"{heading}\n{text}")
 
 
 def list_plain(client: Client, place: Place, *, recursive: bool, filtered: bool) -> Iterator[str]:
-    """The names below a path, page by page."""
-    asked: dict[str, Any] = {"limit": _PAGE, "recursive": recursive, "filtered": filtered}
+    """Yield the keys under a path of a KV version 1 mount, fetching them in pages."""
+    parameters: dict[str, Any] = {"limit": _PAGE, "recursive": recursive, "filtered": filtered}
     while True:
         try:
-            data = client.logical.list(place.path, asked).data or {}
+            data = client.logical.list(place.path, parameters).data or {}
         except NotFound:
             return
         keys = [str(key) for key in data.get("keys") or ()]
         yield from keys
         if not keys or not data.get("more", len(keys) >= _PAGE):
             return
-        asked["after"] = keys[-1]
+        parameters["after"] = keys[-1]
 
 
 def delete_plain(app: App, client: Client, place: Place) -> None:
-    """Remove the secret."""
+    """Delete a secret from a KV version 1 mount."""
     client.logical.delete(place.path)
-    app.say("Deleted for good.")
+    app.say("Permanently deleted.")
 
 
-# Changing a part of a secret: in one step, or by reading and writing it, for tokens without the capability "patch".
+# Patching: in one request, or as a read and a write for tokens without the "patch" capability.
 
 if TYPE_CHECKING:
     from holdfast.client.results import KvVersion
@@ -66,7 +66,7 @@ if TYPE_CHECKING:
 def patch_secret(
     app: App, client: Client, place: Place, changes: Mapping[str, Any], *, cas: int | None, method: str | None
 ) -> KvVersion:
-    """Merge `changes` into the current version. method: "patch", "rw", or None for the first that the token may."""
+    """Merge `changes` into the current version. `method` is "patch", "rw", or None to try both in that order."""
     if method != "rw":
         try:
             return client.kv.patch(place.name, changes, cas=cas, mount=place.mount)
@@ -81,17 +81,17 @@ def patch_secret(
 
 
 def _read_and_write(app: App, client: Client, place: Place, changes: Mapping[str, Any], cas: int | None) -> KvVersion:
-    """Written only if nobody wrote in between. Raises Conflict if somebody did."""
+    """Patch with a read and a check-and-set write. Raises Conflict after a concurrent write."""
     with app.preparing(client) as reading:
         secret = reading.kv.get(place.name, mount=place.mount)
     if secret.data is None:
-        raise NotFound("the current version is deleted: there is nothing to change.")
+        raise NotFound("cannot patch the secret: its current version is deleted.")
     merged = merge(secret.data, changes)
     return client.kv.put(place.name, merged, cas=secret.version if cas is None else cas, mount=place.mount)
 
 
 def merge(data: Any, changes: Mapping[str, Any]) -> dict[str, Any]:
-    """`data` with `changes`, as JSON merge patch (RFC 7396) has it: null removes a member, objects are merged."""
+    """Apply a JSON merge patch (RFC 7396): null removes a key, and objects are merged."""
     merged = dict(data) if isinstance(data, dict) else {}
     for key, value in changes.items():
         if value is None:

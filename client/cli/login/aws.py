@@ -1,4 +1,4 @@
-"""`holdfast login -method=aws`: a request to AWS that says who somebody is, signed here and sent by the node."""
+"""`holdfast login -method=aws`: signs an STS GetCallerIdentity request, which the node sends to AWS."""
 
 from __future__ import annotations
 
@@ -18,27 +18,33 @@ _FORM = "application/x-www-form-urlencoded; charset=utf-8"
 
 
 def signed_request(given: Mapping[str, str]) -> dict[str, str]:
-    """The members of a login. given: see KNOWN; without keys in it, they are looked for as AWS's own command does."""
+    """Return the login parameters. `given` has keys from KNOWN; without access keys, AWS's default credential chain is
+    used.
+    """
     try:
         from botocore.auth import SigV4Auth
         from botocore.awsrequest import AWSRequest
         from botocore.credentials import Credentials
         from botocore.session import Session
     except ImportError:
-        raise LocalError("this method needs a library: pip install boto3.") from None
+        raise LocalError("the aws method requires boto3: pip install boto3.") from None
     key, secret = given.get("aws_access_key_id"), given.get("aws_secret_access_key")
     if bool(key) != bool(secret):
-        raise LocalError("aws_access_key_id goes with aws_secret_access_key.", field="aws_access_key_id")
-    found = Credentials(key, secret, given.get("aws_security_token")) if key else Session().get_credentials()
-    if found is None:
-        raise LocalError("there are no AWS credentials: see `aws configure`, or give aws_access_key_id=.")
+        raise LocalError(
+            "aws_access_key_id and aws_secret_access_key must be given together.", field="aws_access_key_id"
+        )
+    credentials = Credentials(key, secret, given.get("aws_security_token")) if key else Session().get_credentials()
+    if credentials is None:
+        raise LocalError(
+            "found no AWS credentials. Run `aws configure`, or pass aws_access_key_id= and aws_secret_access_key=."
+        )
     region = given.get("region") or REGION
     host = "sts.amazonaws.com" if region == REGION else f"sts.{region}.amazonaws.com"
     headers = {"Host": host, "Content-Type": _FORM}
     if given.get("header_value"):
         headers["X-Vault-AWS-IAM-Server-ID"] = given["header_value"]
     request = AWSRequest("POST", f"https://{host}/", data=_BODY, headers=headers)
-    SigV4Auth(found, "sts", region).add_auth(request)
+    SigV4Auth(credentials, "sts", region).add_auth(request)
     return {
         "role": given.get("role", ""),
         "iam_http_request_method": "POST",

@@ -1,4 +1,4 @@
-"""`holdfast login -method=oidc`: somebody logs in at a provider in a browser, which then comes back to this command."""
+"""`holdfast login -method=oidc`: the browser login with a local callback listener, and the device flow."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from holdfast.client.results import LogicalResponse
 
 PORT = 8250
-"""Where the command waits for the browser, as Vault's does; another one by port=."""
+"""The default callback port, the same as Vault's. `port=` overrides it."""
 
 WAIT_S = 300.0
 
@@ -28,91 +28,101 @@ _PAGE = """<!doctype html><meta charset="utf-8"><title>Holdfast</title>
 <body style="font: 1.2em sans-serif; margin: 4em"><h1>%s</h1><p>You can close this window.</p></body>"""
 
 
-class _Waiting(HTTPServer):
-    """state: of the login that is waited for. brought: the query that the browser comes back with."""
+class _CallbackServer(HTTPServer):
+    """The callback listener. `state` identifies the pending login, and `callback_query` is the query that the browser
+    returned.
+    """
 
     timeout = 1.0
     state = ""
-    brought: dict[str, str] | None = None
+    callback_query: dict[str, str] | None = None
 
     def handle_error(self, *_: object) -> None:
-        """A browser that goes away is no news."""
+        """Ignore errors, such as a browser that disconnects."""
 
 
-class _Back(BaseHTTPRequestHandler):
-    server: _Waiting
+class _CallbackHandler(BaseHTTPRequestHandler):
+    server: _CallbackServer
     timeout = 10
 
     def do_GET(self) -> None:
-        place = urlsplit(self.path)
-        found = {name: values[0] for name, values in parse_qs(place.query).items()}
-        came = place.path == "/oidc/callback" and ("code" in found or "error" in found)
-        came = came and found.get("state") == self.server.state  # any page can send a browser here
-        if came:
-            self.server.brought = found
-        shown = (
-            "Nothing is here." if not came else "You are logged in." if "code" in found else "You are not logged in."
+        url = urlsplit(self.path)
+        query = {name: values[0] for name, values in parse_qs(url.query).items()}
+        is_callback = url.path == "/oidc/callback" and ("code" in query or "error" in query)
+        is_callback = is_callback and query.get("state") == self.server.state  # any page can redirect the browser here
+        if is_callback:
+            self.server.callback_query = query
+        message = (
+            "Not found." if not is_callback else "You are logged in." if "code" in query else "You are not logged in."
         )
-        body = (_PAGE % shown).encode()
-        self.send_response(200 if came else 404)
+        body = (_PAGE % message).encode()
+        self.send_response(200 if is_callback else 404)
         self.send_header("Content-Type", "text/html; charset=utf-8")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """The code that the provider gives stands in the request: it is shown to nobody."""
+        """Log nothing, because the request contains the authorization code."""
 
 
 def log_in_by_browser(app: App, given: dict[str, str], path: str) -> LogicalResponse:
-    """given: role, port, skip_browser."""
+    """Log in through an OIDC provider. `given` may have role, port and skip_browser."""
     port = given.get("port") or str(PORT)
     if not port.isdecimal() or not 0 < int(port) < 65536:
-        raise LocalError("port must be a number up to 65535.", field="port")
+        raise LocalError("port must be a number from 1 to 65535.", field="port")
     client_nonce = secrets.token_hex(16)
     uri = f"http://localhost:{port}/oidc/callback"
     try:
-        server = _Waiting(("127.0.0.1", int(port)), _Back)
+        server = _CallbackServer(("127.0.0.1", int(port)), _CallbackHandler)
     except OSError as error:
-        raise LocalError(
-            f"port {port} of this machine cannot be used: {error.strerror}. Take another by port=."
-        ) from None
+        raise LocalError(f"cannot listen on local port {port}: {error.strerror}. Choose another with port=.") from None
     with server, app.client(token="", wrap_ttl_s=0) as client:
-        asked = {"role": given.get("role", ""), "redirect_uri": uri, "client_nonce": client_nonce}
-        begun = client.logical.write(f"auth/{path.strip('/')}/oidc/auth_url", asked).data or {}
-        url = str(begun.get("auth_url"))
-        if "poll_interval" in begun:
-            return _log_in_elsewhere(client, path, {**begun, "client_nonce": client_nonce})
+        parameters = {"role": given.get("role", ""), "redirect_uri": uri, "client_nonce": client_nonce}
+        authorization = client.logical.write(f"auth/{path.strip('/')}/oidc/auth_url", parameters).data or {}
+        url = str(authorization.get("auth_url"))
+        if "poll_interval" in authorization:
+            return _log_in_by_device_code(client, path, {**authorization, "client_nonce": client_nonce})
         server.state = parse_qs(urlsplit(url).query).get("state", [""])[0]
         if not url.startswith(("https://", "http://")) or not server.state:
-            raise LocalError("the server names no page to log in at: see `holdfast read auth/PATH/config`.")
-        click.echo(f"Log in with your browser, at:\n\n    {url}\n\nWaiting for it ...", err=True)
+            raise LocalError("the server returned no valid authorization URL. Check `holdfast read auth/PATH/config`.")
+        click.echo(f"Complete the login in your browser:\n\n    {url}\n\nWaiting for the login ...", err=True)
         if given.get("skip_browser", "").lower() not in ("true", "1"):
             webbrowser.open(url)
         end = time.monotonic() + WAIT_S
-        while server.brought is None:
+        while server.callback_query is None:
             if time.monotonic() > end:
-                raise LocalError(f"nobody logged in within {WAIT_S / 60:.0f} minutes.")
+                raise LocalError(f"the login was not completed within {WAIT_S / 60:.0f} minutes.")
             server.handle_request()
-        brought = server.brought
-        if "error" in brought:
-            raise LocalError(f"the provider refused: {brought.get('error_description') or brought['error']}.")
-        shown = {"state": brought.get("state", ""), "code": brought["code"], "client_nonce": client_nonce}
-        return client.logical.read(f"auth/{path.strip('/')}/oidc/callback", shown)
+        callback_query = server.callback_query
+        if "error" in callback_query:
+            raise LocalError(
+                "the OIDC provider rejected the login: "
+                f"{callback_query.get('error_description') or callback_query['error']}."
+            )
+        callback = {
+            "state": callback_query.get("state", ""),
+            "code": callback_query["code"],
+            "client_nonce": client_nonce,
+        }
+        return client.logical.read(f"auth/{path.strip('/')}/oidc/callback", callback)
 
 
-def _log_in_elsewhere(client: Client, path: str, begun: dict[str, Any]) -> LogicalResponse:
-    """Wait until somebody has typed a code on another device."""
-    click.echo(f"Log in on any device, at:\n\n    {begun['auth_url']}\n\nwith the code {begun['user_code']}", err=True)
-    shown = {name: begun[name] for name in ("state", "client_nonce")}
-    pause_s, end = max(1.0, float(begun["poll_interval"])), time.monotonic() + WAIT_S
+def _log_in_by_device_code(client: Client, path: str, authorization: dict[str, Any]) -> LogicalResponse:
+    """Poll until the user has entered the code on another device."""
+    click.echo(
+        f"Log in on any device, at:\n\n    {authorization['auth_url']}\n\nwith the code {authorization['user_code']}",
+        err=True,
+    )
+    parameters = {name: authorization[name] for name in ("state", "client_nonce")}
+    pause_s, end = max(1.0, float(authorization["poll_interval"])), time.monotonic() + WAIT_S
     while time.monotonic() < end:
         time.sleep(pause_s)
         try:
-            return client.logical.write(f"auth/{path.strip('/')}/oidc/poll", shown)
+            return client.logical.write(f"auth/{path.strip('/')}/oidc/poll", parameters)
         except FailedPrecondition as error:
             if "slow_down" in error.message:
                 pause_s += 5  # RFC 8628, 3.5
             elif "authorization_pending" not in error.message:
                 raise
-    raise LocalError(f"nobody logged in within {WAIT_S / 60:.0f} minutes.")
+    raise LocalError(f"the login was not completed within {WAIT_S / 60:.0f} minutes.")

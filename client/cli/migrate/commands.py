@@ -1,4 +1,4 @@
-"""`holdfast migrate`: secrets, and who may read them, copied from another store by its API."""
+"""`holdfast migrate`: copies secrets and access rules from another secret store through its API."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ if TYPE_CHECKING:
     from holdfast.client.migration.model import Source
 
 TIMEOUT_S = 120.0
-"""How long the target may be away, as while its leader changes."""
+"""How long the target may be unavailable, for example during a leader election."""
 
 _VAULTS = ("VAULT_", "BAO_")
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def migrate() -> None:
-    """Copy secrets from another store into the cluster, by its API.
+    """Copy secrets from another secret store.
 
-    The source is only read. What the target has already is compared and left as it is, so that a run that was
-    interrupted goes on when it is started again.
+    The source is never modified. Data that already exists in the target is compared and left unchanged, so you can
+    resume an interrupted migration by running it again.
 
-    Exit codes: 0 everything that was selected is in the target; 1 a mistake on this side; 2 something is not, see the
-    report.
+    Exit codes: 0 everything selected is in the target; 1 local error; 2 something is missing or differs (see the
+    report).
 
     \b
     Examples:
@@ -42,8 +42,8 @@ def migrate() -> None:
 
 
 @dataclass(frozen=True)
-class How:
-    """What the flags of every source say."""
+class MigrateOptions:
+    """The flags that all sources share."""
 
     path: str
     to: str
@@ -55,28 +55,37 @@ class How:
 
 
 def _options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The flags of every source, given to the command as one `How`."""
+    """Add the shared flags, and pass them to the command as one `MigrateOptions`."""
 
     @functools.wraps(command)
     def gathered(*args: Any, **given: Any) -> Any:
-        how = How(**{one.name: given.pop(one.name) for one in fields(How)})
+        how = MigrateOptions(**{one.name: given.pop(one.name) for one in fields(MigrateOptions)})
         return command(*args, how=how, **given)
 
     for option in reversed(
         (
-            click.option("--path", "--prefix", default="", metavar="PATH", help="Only what begins with this."),
-            click.option("--to", default="", metavar="PATH", help="Where in the cluster it goes."),
-            click.option("--exclude", multiple=True, metavar="PATTERN", help="Leave out, e.g. 'secret/old/*'."),
-            click.option("--dry-run", is_flag=True, help="Change nothing, and show what would be done."),
-            click.option("--resume", is_flag=True, help="Take versions with the same number and time for copied."),
-            click.option("--overwrite", is_flag=True, help="Put the source's data over what differs."),
+            click.option(
+                "--path", "--prefix", default="", metavar="PATH", help="Copy only source paths with this prefix."
+            ),
+            click.option("--to", default="", metavar="PATH", help="Destination path in the cluster."),
+            click.option(
+                "--exclude",
+                multiple=True,
+                metavar="PATTERN",
+                help="Skip paths that match this pattern, e.g. 'secret/old/*'.",
+            ),
+            click.option("--dry-run", is_flag=True, help="Show what would be copied, without changing anything."),
+            click.option(
+                "--resume", is_flag=True, help="Treat versions with the same number and timestamp as already copied."
+            ),
+            click.option("--overwrite", is_flag=True, help="Overwrite target data that differs from the source."),
             click.option(
                 "--concurrency",
                 type=click.IntRange(1, 64),
                 default=8,
                 show_default=True,
                 metavar="NUMBER",
-                help="How many secrets are copied at once.",
+                help="Number of secrets to copy concurrently.",
             ),
         )
     ):
@@ -85,22 +94,26 @@ def _options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 _text_field = click.option(
-    "--text-field", default="value", show_default=True, metavar="NAME", help="The member for what is no JSON object."
+    "--text-field",
+    default="value",
+    show_default=True,
+    metavar="NAME",
+    help="Key under which a value that is not a JSON object is stored.",
 )
 
 
 @migrate.command(cls=Command, context_settings=SETTINGS)
-@click.option("--source", default="", metavar="URL", help="The source.  [default: VAULT_ADDR]")
+@click.option("--source", default="", metavar="URL", help="URL of the source Vault.  [default: VAULT_ADDR]")
 @_options
 @pass_app
-def vault(app: App, source: str, how: How) -> int:
+def vault(app: App, source: str, how: MigrateOptions) -> int:
     """Copy from HashiCorp Vault or OpenBao.
 
     VAULT_ADDR, VAULT_TOKEN (or `vault login`), VAULT_NAMESPACE, VAULT_CACERT, VAULT_CLIENT_CERT, VAULT_CLIENT_KEY and
-    VAULT_SKIP_VERIFY describe the source here; HOLDFAST_* and the flags of every command the target.
+    VAULT_SKIP_VERIFY configure the source. HOLDFAST_* variables and the global options configure the target.
 
-    Without -path and -to everything is copied that Holdfast has too: mounts, secrets with their versions, policies,
-    users, roles and namespaces. With them only secrets are.
+    By default, everything that Holdfast supports is copied: mounts, secrets with their versions, policies, users, roles
+    and namespaces. With -path or -to, only secrets are copied.
 
     \b
     Examples:
@@ -122,18 +135,20 @@ def vault(app: App, source: str, how: How) -> int:
 
 
 @migrate.command(cls=Command, context_settings=SETTINGS)
-@click.option("--source", default="", metavar="URL", help="Another endpoint than AWS's own.")
-@click.option("--region", default="", metavar="REGION", help="Of the secrets.  [default: AWS_REGION, or the profile's]")
-@click.option("--profile", default="", metavar="NAME", help="Of ~/.aws/config.  [default: AWS_PROFILE]")
+@click.option("--source", default="", metavar="URL", help="Custom Secrets Manager endpoint URL.")
+@click.option(
+    "--region", default="", metavar="REGION", help="AWS region of the secrets.  [default: AWS_REGION, or the profile's]"
+)
+@click.option("--profile", default="", metavar="NAME", help="AWS profile in ~/.aws/config.  [default: AWS_PROFILE]")
 @_text_field
 @_options
 @pass_app
-def aws(app: App, source: str, region: str, profile: str, text_field: str, how: How) -> int:
+def aws(app: App, source: str, region: str, profile: str, text_field: str, how: MigrateOptions) -> int:
     """Copy from AWS Secrets Manager.
 
-    Credentials come from where the AWS command finds them. A secret that is a JSON object becomes its members, any
-    other text the member that -text-field names, and binary data the same with _base64 after it. Tags, description and
-    stages become custom metadata. -path is what the names begin with.
+    Credentials are found as the AWS CLI finds them. A secret that is a JSON object keeps its keys. Any other string is
+    stored under the -text-field key, and binary data under that key with the suffix _base64. Tags, the description and
+    staging labels become custom metadata. -path filters by name prefix.
 
     \b
     Examples:
@@ -147,16 +162,16 @@ def aws(app: App, source: str, region: str, profile: str, text_field: str, how: 
 
 
 @migrate.command(cls=Command, context_settings=SETTINGS)
-@click.option("--source", required=True, metavar="URL", help="The vault, https://NAME.vault.azure.net.")
+@click.option("--source", required=True, metavar="URL", help="URL of the key vault: https://NAME.vault.azure.net.")
 @_text_field
 @_options
 @pass_app
-def azure(app: App, source: str, text_field: str, how: How) -> int:
-    """Copy from Azure Key Vault: its secrets.
+def azure(app: App, source: str, text_field: str, how: MigrateOptions) -> int:
+    """Copy secrets from Azure Key Vault.
 
-    The identity is the one of `az login`, of the machine, or of AZURE_CLIENT_ID, AZURE_TENANT_ID and
-    AZURE_CLIENT_SECRET. A secret that is a JSON object becomes its members, any other text the member that -text-field
-    names. Tags, content type and times become custom metadata. -path is what the names begin with.
+    Credentials come from `az login`, a managed identity, or AZURE_CLIENT_ID, AZURE_TENANT_ID and AZURE_CLIENT_SECRET. A
+    secret that is a JSON object keeps its keys. Any other string is stored under the -text-field key. Tags, the content
+    type and timestamps become custom metadata. -path filters by name prefix.
 
     \b
     Examples:
@@ -171,13 +186,13 @@ def azure(app: App, source: str, text_field: str, how: How) -> int:
         return _run(app, AzureSource(client, _names(how, text_field)), how)
 
 
-def _names(how: How, text_field: str) -> Names:
+def _names(how: MigrateOptions, text_field: str) -> Names:
     from holdfast.client.migration.cloud import Names
 
     return Names(how.path, how.to or "secret", how.exclude, text_field)
 
 
-def _run(app: App, source: Source, how: How, line: ProgressLine | None = None) -> int:
+def _run(app: App, source: Source, how: MigrateOptions, line: ProgressLine | None = None) -> int:
     from holdfast.client.cli.migrate.output import ProgressLine, as_json, as_text
     from holdfast.client.migration.run import migrate as carry_out
     from holdfast.client.migration.target import Target

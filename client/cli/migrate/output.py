@@ -1,4 +1,4 @@
-"""What a migration shows: a line of progress while it runs, and its report."""
+"""The progress line and the final report of a migration."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from holdfast.client.migration.run import Entry, Report
 from holdfast.client.migration.target import Outcome
 
 LINES_MAX = 100
-"""How many things of one kind a table names; JSON has all."""
+"""The maximum number of entries per section of the text report. JSON output has all entries."""
 
 
 class ProgressLine:
-    """One line on standard error: written over on a terminal, else repeated every ten seconds."""
+    """A progress line on standard error, updated in place on a terminal and otherwise printed every ten seconds."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -27,11 +27,11 @@ class ProgressLine:
         self._shown = False
 
     def show(self, doing: str, done: int, total: int) -> None:
-        """See Progress."""
+        """Report the number of secrets processed in the current phase."""
         self.say(f"{doing} {done:,} of {total:,} secrets")
 
     def say(self, text: str) -> None:
-        """Show a text, unless another one was shown a moment ago."""
+        """Print `text`, unless the line was updated too recently."""
         now = self._clock()
         if now - self._last < self._every_s:
             return
@@ -40,13 +40,13 @@ class ProgressLine:
         sys.stderr.flush()
 
     def end(self) -> None:
-        """Take the line away."""
+        """Erase the progress line."""
         if self._terminal and self._shown:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)
 
 
 def as_json(report: Report) -> dict[str, Any]:
-    """The whole report."""
+    """Return the full report as JSON data."""
     return {
         "complete": report.complete,
         "dry_run": report.dry_run,
@@ -58,26 +58,28 @@ def as_json(report: Report) -> dict[str, Any]:
 
 
 def as_text(report: Report) -> str:
-    """What a person wants to know of it."""
+    """Format the report as a text summary."""
     rows = [(kind, outcome, f"{count:,}") for (kind, outcome), count in sorted(_counts(report).items())]
     parts = [table(("Kind", "Would Be" if report.dry_run else "Outcome", "Count"), rows)] if rows else []
     if report.dry_run:
-        parts.append(_named("To do", [e for e in report.entries if e.good and e.outcome is not Outcome.SAME]))
+        parts.append(
+            _format_section("Planned changes", [e for e in report.entries if e.good and e.outcome is not Outcome.SAME])
+        )
     else:
-        parts.append(_named("To know", [entry for entry in report.entries if entry.good and entry.note]))
-    parts.append(_named("Not copied", [entry for entry in report.entries if not entry.good]))
-    parts.append(_named("Changed meanwhile: run this again", report.unverified))
+        parts.append(_format_section("Notes", [entry for entry in report.entries if entry.good and entry.note]))
+    parts.append(_format_section("Not copied", [entry for entry in report.entries if not entry.good]))
+    parts.append(_format_section("Changed during the migration (run the command again)", report.unverified))
     if report.inventory.left_out:
         lines = [f"  {plain(left.name)}: {plain(left.reason)}" for left in report.inventory.left_out]
-        parts.append("\n".join(["Left to you", *lines]))
+        parts.append("\n".join(["Migrate manually", *lines]))
     if not report.entries:
-        parts.append("The source has nothing that was selected, or the token may not list it.")
+        parts.append("Nothing in the source matches the selection, or the token cannot list it.")
     elif report.complete:
-        parts.append("Nothing was changed." if report.dry_run else "Everything was compared and is the same.")
+        parts.append("Nothing was changed." if report.dry_run else "Verified: the target matches the source.")
     return "\n\n".join(part for part in parts if part)
 
 
-def _named(title: str, entries: Sequence[Entry]) -> str:
+def _format_section(title: str, entries: Sequence[Entry]) -> str:
     if not entries:
         return ""
     lines = [
@@ -85,7 +87,7 @@ def _named(title: str, entries: Sequence[Entry]) -> str:
         for entry in entries[:LINES_MAX]
     ]
     if len(entries) > LINES_MAX:
-        lines.append(f"  and {len(entries) - LINES_MAX:,} more, which -format=json names")
+        lines.append(f"  and {len(entries) - LINES_MAX:,} more (use -format=json to list all)")
     return "\n".join([title, *lines])
 
 

@@ -1,4 +1,4 @@
-"""The sources of `holdfast migrate` as the environment describes them, by the variables that their own tools take."""
+"""Creates the source clients of `holdfast migrate` from the environment variables that each source's own tools use."""
 
 from __future__ import annotations
 
@@ -18,59 +18,60 @@ VAULT_TOKEN_FILE = ".vault-token"  # noqa: S105  a file name
 
 
 def vault_api(app: App, address: str, told: Callable[[str], None]) -> JsonApi:
-    """Vault's API. address: VAULT_ADDR unless it is given. told: see JsonApi. Raises LocalError."""
+    """Return a client for Vault's API at `address`, or else at VAULT_ADDR. `told` receives progress messages."""
 
-    def said(name: str) -> str:
+    def getenv(name: str) -> str:
         return (app.environment.get(f"VAULT_{name}") or app.environment.get(f"BAO_{name}") or "").strip()
 
-    address = address or said("ADDR")
+    address = address or getenv("ADDR")
     if not address:
-        raise LocalError("say where the source is: -source=https://vault.example:8200, or VAULT_ADDR.", field="source")
-    token = said("TOKEN") or read_token_file(app.home / VAULT_TOKEN_FILE)
+        raise LocalError("specify the source with -source=https://vault.example:8200 or VAULT_ADDR.", field="source")
+    token = getenv("TOKEN") or read_token_file(app.home / VAULT_TOKEN_FILE)
     if not token:
         raise LocalError("no token for the source: set VAULT_TOKEN, or run `vault login`.", field="source")
     headers = {"X-Vault-Token": checked_token(token), "X-Vault-Request": "true"}
-    if namespace := said("NAMESPACE").strip("/"):
+    if namespace := getenv("NAMESPACE").strip("/"):
         headers["X-Vault-Namespace"] = f"{namespace}/"
-    tls = _tls(said("CACERT"), said("CLIENT_CERT"), said("CLIENT_KEY"))
-    if said("SKIP_VERIFY").lower() in ("1", "t", "true"):
-        app.caution("the certificate of the source is not verified: whoever is in between can read its secrets.")
+    tls = _tls(getenv("CACERT"), getenv("CLIENT_CERT"), getenv("CLIENT_KEY"))
+    if getenv("SKIP_VERIFY").lower() in ("1", "t", "true"):
+        app.caution("TLS verification of the source is disabled: a man-in-the-middle can read its secrets.")
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     return JsonApi(address, headers, tls=tls, told=told)
 
 
 def aws_client(endpoint: str, region: str, profile: str) -> Any:
-    """boto3's client for Secrets Manager. endpoint: another than AWS's own; "" for that. Raises LocalError."""
+    """Return a boto3 Secrets Manager client. An empty `endpoint` selects AWS's own. Raises LocalError."""
     try:
         import boto3
         from botocore.config import Config
         from botocore.exceptions import BotoCoreError
     except ImportError:
-        raise LocalError("this needs a library. Type: pip install boto3", field="source") from None
-    region = region or os.environ.get("AWS_REGION", "")  # boto3 knows AWS_DEFAULT_REGION alone
-    patient = Config(retries={"mode": "adaptive", "total_max_attempts": 12})
+        raise LocalError("migrating from AWS requires boto3: pip install boto3", field="source") from None
+    region = region or os.environ.get("AWS_REGION", "")  # boto3 reads only AWS_DEFAULT_REGION
+    retry_config = Config(retries={"mode": "adaptive", "total_max_attempts": 12})
     try:
         session = boto3.session.Session(region_name=region or None, profile_name=profile or None)
-        return session.client("secretsmanager", endpoint_url=endpoint or None, config=patient)
+        return session.client("secretsmanager", endpoint_url=endpoint or None, config=retry_config)
     except (BotoCoreError, ValueError) as problem:
         raise LocalError(f"AWS: {problem}", field="source") from None
 
 
 def azure_client(address: str) -> Any:
-    """The SecretClient of a vault. Raises LocalError."""
+    """Return the SecretClient for a key vault. Raises LocalError."""
     try:
         from azure.identity import DefaultAzureCredential
         from azure.keyvault.secrets import SecretClient
     except ImportError:
         raise LocalError(
-            "this needs two libraries. Type: pip install azure-identity azure-keyvault-secrets", field="source"
+            "migrating from Azure requires two packages: pip install azure-identity azure-keyvault-secrets",
+            field="source",
         ) from None
-    place = urlsplit(address)
-    if place.scheme != "https" or not place.hostname:
-        raise LocalError("write the vault as https://NAME.vault.azure.net.", field="source")
+    url = urlsplit(address)
+    if url.scheme != "https" or not url.hostname:
+        raise LocalError("-source must have the form https://NAME.vault.azure.net.", field="source")
     credential = DefaultAzureCredential(session=requests_session())
     return SecretClient(
-        f"https://{place.netloc}", credential, session=requests_session(), retry_total=12, retry_backoff_max=30
+        f"https://{url.netloc}", credential, session=requests_session(), retry_total=12, retry_backoff_max=30
     )
 
 
@@ -81,7 +82,7 @@ def _tls(ca_file: str, certificate: str, key: str) -> ssl.SSLContext:
             context.load_cert_chain(certificate, key or None)
     except (OSError, ssl.SSLError) as problem:
         raise LocalError(
-            f"VAULT_CACERT, VAULT_CLIENT_CERT or VAULT_CLIENT_KEY is not a PEM file that can be read: {problem}.",
+            f"cannot read VAULT_CACERT, VAULT_CLIENT_CERT or VAULT_CLIENT_KEY as a PEM file: {problem}.",
             field="source",
         ) from None
     return context

@@ -1,4 +1,4 @@
-"""`holdfast operator`: the keys of a cluster, the seal of a node, and the members."""
+"""`holdfast operator`: cluster initialization, sealing and leadership."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @click.group("operator", cls=Group, context_settings=SETTINGS)
 def operator() -> None:
-    """Initialise, unseal and seal nodes, and manage the cluster.
+    """Initialize, unseal and administer the cluster.
 
     \b
     Examples:
@@ -36,7 +36,7 @@ operator.add_later(
         "drill": "holdfast.client.cli.operator.drill:drill",
         "feature-level": "holdfast.client.cli.operator.feature_level:feature_level",
         "generate-root": "holdfast.client.cli.operator.keys:generate_root",
-        "members": "holdfast.client.cli.operator.raft:list_peers",  # Vault's word
+        "members": "holdfast.client.cli.operator.raft:list_peers",  # Vault's name
         "key-status": "holdfast.client.cli.operator.rotate:key_status",
         "pki": "holdfast.client.cli.operator.pki:pki",
         "raft": "holdfast.client.cli.operator.raft:raft",
@@ -50,12 +50,26 @@ operator.add_later(
 
 
 @operator.command(context_settings=SETTINGS)
-@click.option("-n", "--key-shares", type=click.IntRange(1, 255), default=5, show_default=True, help="Shares to make.")
-@click.option("-t", "--key-threshold", type=click.IntRange(1, 255), help="Shares that unseal a node.  [default: 3]")
-@click.option("--status", is_flag=True, help="Only say whether it was done. Exit code: 0 yes, 2 no, 1 error.")
+@click.option(
+    "-n",
+    "--key-shares",
+    type=click.IntRange(1, 255),
+    default=5,
+    show_default=True,
+    help="Number of key shares to generate.",
+)
+@click.option(
+    "-t", "--key-threshold", type=click.IntRange(1, 255), help="Number of key shares required to unseal.  [default: 3]"
+)
+@click.option(
+    "--status", is_flag=True, help="Only report whether the cluster is initialized. Exit code: 0 yes, 2 no, 1 error."
+)
 @pass_app
 def init(app: App, key_shares: int, key_threshold: int | None, status: bool) -> None:  # noqa: FBT001
-    """Make the cluster's keys, once in its life. Prints the only copy of the shares and of the root token.
+    """Initialize a new cluster.
+
+    Generates the cluster's keys, and prints the only copy of the unseal keys and the root token. A cluster can be
+    initialized only once.
 
     \b
     Examples:
@@ -67,37 +81,38 @@ def init(app: App, key_shares: int, key_threshold: int | None, status: bool) -> 
         click.get_current_context().exit(_show_whether_initialized(app))
     threshold = min(3, key_shares) if key_threshold is None else key_threshold
     if threshold > key_shares or (threshold == 1 and key_shares > 1):
-        raise LocalError("the threshold must be from 2 to the number of shares, or 1 with one share.", field="-t")
+        raise LocalError("-key-threshold must be between 2 and -key-shares, or 1 with a single share.", field="-t")
     with app.client() as client:
-        made = client.sys.init(shares=key_shares, threshold=threshold)
+        result = client.sys.init(shares=key_shares, threshold=threshold)
     value = {
-        "unseal_keys": list(made.shares),
-        "unseal_keys_b64": list(made.shares),  # Vault's name; `operator unseal` takes them as they are
-        "unseal_shares": len(made.shares),
+        "unseal_keys": list(result.shares),
+        "unseal_keys_b64": list(result.shares),  # Vault's field name; `operator unseal` accepts them unchanged
+        "unseal_shares": len(result.shares),
         "unseal_threshold": threshold,
-        "root_token": made.root_token,
+        "root_token": result.root_token,
     }
-    lines = [f"Unseal Key {number}: {share}" for number, share in enumerate(made.shares, 1)]
-    lines += ["", f"Initial Root Token: {made.root_token}", ""]
+    lines = [f"Unseal Key {number}: {share}" for number, share in enumerate(result.shares, 1)]
+    lines += ["", f"Initial Root Token: {result.root_token}", ""]
     lines.append(
-        f"Nobody has another copy. Give each of the {len(made.shares)} keys to a different keeper and keep the token "
-        f"safe.\nAny {threshold} of the keys unseal a node (holdfast operator unseal), each time it was sealed or "
-        "restarted;\nwithout them the data cannot be read again."
+        f"This is the only copy. Give each of the {len(result.shares)} keys to a different person, and store the"
+        f" token securely.\nAny {threshold} of the keys unseal a node (holdfast operator unseal) after it is"
+        " sealed or restarted.\nWithout them the data cannot be decrypted."
     )
     app.show(value, lambda: "\n".join(lines))
 
 
 @operator.command(context_settings=SETTINGS)
 @click.argument("share", required=False)
-@click.option("--reset", is_flag=True, help="Forget the keys given so far.")
-@click.option("--cluster", is_flag=True, help="Unseal every node with this one ceremony.")
+@click.option("--reset", is_flag=True, help="Discard the unseal keys entered so far.")
+@click.option("--cluster", is_flag=True, help="Unseal every node, not just this one.")
 @pass_app
 def unseal(app: App, share: str | None, reset: bool, cluster: bool) -> None:  # noqa: FBT001
-    """Give the node one unseal key: asked for unseen, or - for standard input.
+    """Enter one unseal key.
 
-    With -cluster the key is given for all nodes: once enough keys are, this node is unsealed and unseals every other
-    one that it reaches. Give every key of the ceremony that way, to one node; it may be one that is unsealed already.
-    The exit code is 2 when a node stayed sealed.
+    Omit the key for a hidden prompt, or pass - to read it from standard input.
+
+    With -cluster, once the threshold is reached this node unseals itself and every node that it can reach. Enter all
+    keys with -cluster on the same node, which may already be unsealed. The exit code is 2 if a node remains sealed.
 
     \b
     Examples:
@@ -107,9 +122,9 @@ def unseal(app: App, share: str | None, reset: bool, cluster: bool) -> None:  # 
       holdfast operator unseal -reset
     """
     if reset and share is not None:
-        raise LocalError("give a key or -reset, not both.", field="-reset")
+        raise LocalError("-reset cannot be combined with a key.", field="-reset")
     if reset and cluster:
-        raise LocalError("give -cluster or -reset, not both.", field="-reset")
+        raise LocalError("-reset cannot be combined with -cluster.", field="-reset")
     if not reset:
         share = app.key_share(share)
     if cluster:
@@ -140,16 +155,14 @@ def _ceremony_text(ceremony: ClusterUnseal) -> str:
     if ceremony.status.nonce and not ceremony.done:
         more = ceremony.status.threshold - ceremony.status.progress
         return (
-            f"{status_text(replace(ceremony.status, next_step=''))}\n\nMore keys are needed to unseal the cluster."
-            f" Give {more} more to this node: `holdfast operator unseal -cluster`."
+            f"{status_text(replace(ceremony.status, next_step=''))}\n\nMore keys are needed to unseal the"
+            f" cluster. Enter {more} more on this node: `holdfast operator unseal -cluster`."
         )
     status = status_text(ceremony.status)
     if not ceremony.done:
-        return f"{status}\n\nOnly this node was unsealed: a key of this ceremony was given without -cluster."
+        return f"{status}\n\nOnly this node was unsealed, because one of the keys was entered without -cluster."
     outcomes = {True: "unsealed", False: "still sealed"}
-    rows = [
-        (m.node_id, "was unsealed already" if m.already else outcomes[m.unsealed], m.reason) for m in ceremony.members
-    ]
+    rows = [(m.node_id, "already unsealed" if m.already else outcomes[m.unsealed], m.reason) for m in ceremony.members]
     return f"{status}\n\n{table(('Node', 'Outcome', 'Reason'), rows)}"
 
 
@@ -157,7 +170,9 @@ def _ceremony_text(ceremony: ClusterUnseal) -> str:
 @unasked_option
 @pass_app
 def seal(app: App) -> None:
-    """Make the node drop its keys. It serves nothing until it is unsealed, and goes on replicating.
+    """Seal the node.
+
+    The node discards its keys and serves no requests until it is unsealed. It continues to replicate.
 
     \b
     Example:
@@ -171,7 +186,7 @@ def seal(app: App) -> None:
 @operator.command("step-down", context_settings=SETTINGS)
 @pass_app
 def step_down(app: App) -> None:
-    """Make the leader hand over to another node.
+    """Transfer leadership to another node.
 
     \b
     Example:
@@ -180,12 +195,12 @@ def step_down(app: App) -> None:
     with app.client() as client:
         successor = client.sys.step_down()
     value: dict[str, Any] = {"new_leader_id": successor or None}
-    text = f"{successor} leads now." if successor else "The leader stepped down; another node is being elected."
+    text = f"{successor} is now the leader." if successor else "The leader stepped down; another node is being elected."
     app.show(value, lambda: text)
 
 
 def _show_whether_initialized(app: App) -> int:
-    """Answers `operator init -status`; the exit code."""
+    """Print the result of `operator init -status` and return the exit code."""
     try:
         with app.client(max_retries=0) as client:
             initialized = client.sys.seal_status().initialized

@@ -1,4 +1,4 @@
-"""`holdfast operator diagnose`: handed over to the node's own command, which knows what a node needs."""
+"""`holdfast operator diagnose`: delegates to `holdfastd diagnose`."""
 
 from __future__ import annotations
 
@@ -9,13 +9,16 @@ from holdfast.client.cli.server import run_node
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
-@click.option("--config", type=click.Path(), metavar="FILE", required=True, help="The node's configuration, node.yaml.")
+@click.option(
+    "--config", type=click.Path(), metavar="FILE", required=True, help="The node's configuration file, node.yaml."
+)
 @pass_app
 def diagnose(app: App, config: str) -> None:
-    """Look for what stands in the way of the node on this host: before its first start, or while it runs.
+    """Check this host for problems that affect a node.
 
-    Configuration, certificates, data folder, names, ports, peers, seals, clocks and limits, each with what to do about
-    it. Run it as the node's user. The exit code is 1 when something failed, else 0.
+    Checks the configuration, certificates, data directory, DNS names, ports, peers, seals, clocks and resource limits,
+    and suggests a fix for each problem. Run it as the node's user, before the first start or while the node runs. The
+    exit code is 1 if a check fails, otherwise 0.
 
     \b
     Examples:

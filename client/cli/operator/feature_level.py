@@ -17,7 +17,9 @@ _PATH = "sys/feature-level"
 
 @click.group("feature-level", cls=Group, context_settings=SETTINGS)
 def feature_level() -> None:
-    """Show or raise the feature level, which enables a release's new stored formats after an upgrade.
+    """Show or raise the cluster's feature level.
+
+    Raising the level enables a release's new stored formats after an upgrade.
 
     \b
     Examples:
@@ -29,7 +31,9 @@ def feature_level() -> None:
 @feature_level.command(cls=Command, context_settings=SETTINGS)
 @pass_app
 def status(app: App) -> None:
-    """Show the cluster's feature level and the highest level that each node and secondary supports.
+    """Show the current and the supported feature levels.
+
+    Lists the highest level that each node and secondary supports.
 
     \b
     Example:
@@ -41,7 +45,9 @@ def status(app: App) -> None:
 
 
 @feature_level.command("raise", cls=Command, context_settings=SETTINGS)
-@click.option("--level", type=click.IntRange(min=1), help="The new level.  [default: the highest supported]")
+@click.option(
+    "--level", type=click.IntRange(min=1), help="Feature level to raise to.  [default: the highest supported]"
+)
 @pass_app
 def raise_(app: App, level: int | None) -> None:
     """Raise the feature level. Older releases refuse the data afterwards, so save a snapshot first.

@@ -1,4 +1,4 @@
-"""`holdfast operator rekey`, `rotate`, `key-status`, `generate-root`: the cluster's keys, with Vault's grammar."""
+"""`holdfast operator rekey` and `generate-root`, with Vault's flags."""
 
 from __future__ import annotations
 
@@ -23,10 +23,12 @@ if TYPE_CHECKING:
 _ALPHABET = string.ascii_letters + string.digits
 _PGP_FILE_BYTES_MAX = 64 * 1024
 
-_init = click.option("--init", is_flag=True, help="Begin.")
-status_option = click.option("--status", is_flag=True, help="Show what is under way.")
-_cancel = click.option("--cancel", is_flag=True, help="End what is under way.")
-_nonce = click.option("--nonce", default="", metavar="NONCE", help="Of the ceremony.  [default: the one under way]")
+_init = click.option("--init", is_flag=True, help="Start a new operation.")
+status_option = click.option("--status", is_flag=True, help="Show the status without changing anything.")
+_cancel = click.option("--cancel", is_flag=True, help="Cancel the operation in progress.")
+_nonce = click.option(
+    "--nonce", default="", metavar="NONCE", help="Nonce of the operation.  [default: that of the operation in progress]"
+)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -37,13 +39,31 @@ _nonce = click.option("--nonce", default="", metavar="NONCE", help="Of the cerem
 @click.option(
     "--verify/--no-verify",
     default=None,
-    help="Act on the verification: give a new key, or with -cancel begin it anew. No: with -init, in force unseen.",
+    help="Enter a new key to verify it, or with -cancel restart the verification. -init -no-verify activates the"
+    " new keys without verification.",
 )
-@click.option("-n", "--key-shares", type=click.IntRange(1, 255), help="Keys to make.  [default: 5]")
-@click.option("-t", "--key-threshold", type=click.IntRange(1, 255), help="Keys that unseal a node.  [default: 3]")
-@click.option("--pgp-keys", multiple=True, metavar="FILES", help="Public keys, one for each new key; may be repeated.")
-@click.option("--age-recipients", multiple=True, metavar="LIST", help="age recipients, likewise.")
-@click.option("--recover-from", default="", metavar="PROVIDER", help="The current keys are lost: -init, then no keys.")
+@click.option("-n", "--key-shares", type=click.IntRange(1, 255), help="Number of new unseal keys.  [default: 5]")
+@click.option(
+    "-t", "--key-threshold", type=click.IntRange(1, 255), help="Number of new keys required to unseal.  [default: 3]"
+)
+@click.option(
+    "--pgp-keys",
+    multiple=True,
+    metavar="FILES",
+    help="PGP public key files to encrypt the new keys to, one per key. Can be repeated.",
+)
+@click.option(
+    "--age-recipients",
+    multiple=True,
+    metavar="LIST",
+    help="age recipients to encrypt the new keys to, one per key. Can be repeated.",
+)
+@click.option(
+    "--recover-from",
+    default="",
+    metavar="PROVIDER",
+    help="Rekey through this auto-unseal provider when the current keys are lost.",
+)
 @click.option(
     "--rotate-root-key", is_flag=True, help="With -init: also replace the root key. Invalidates batch tokens."
 )
@@ -51,10 +71,13 @@ _nonce = click.option("--nonce", default="", metavar="NONCE", help="Of the cerem
 @yes_option
 @pass_app
 def rekey(app: App, /, share: str | None, **flags: Any) -> None:
-    """Replace the unseal keys, and how many there are. The data stays as it is, and by default so does the root key.
+    """Generate new unseal keys.
 
-    Begin with -init; then each keeper of a current key gives it. The last one is shown the new keys, once. They are not
-    in force until enough of them were given with -verify: until then the old ones are, and -cancel ends it all.
+    The number of keys and the threshold can change. The data is unchanged, and by default so is the root key.
+
+    Start with -init; then each key holder enters a current key. The last one is shown the new keys, only once. The new
+    keys take effect when a threshold of them has been entered with -verify. Until then the old keys remain valid, and
+    -cancel aborts the rekey.
 
     \b
     Examples:
@@ -86,29 +109,32 @@ def rekey(app: App, /, share: str | None, **flags: Any) -> None:
 
 def _rekey_init(app: App, share: str | None, flags: dict[str, Any]) -> None:
     if share is not None:
-        raise LocalError("-init takes no key: begin first, then give keys.", field="-init")
+        raise LocalError("-init does not take a key. Start the rekey first, then enter the keys.", field="-init")
     if flags["recover_from"]:
         _confirm_recovery(app, flags["recover_from"], yes=flags["yes"])
     shares, threshold = flags["key_shares"] or 0, flags["key_threshold"] or 0
     recipients: dict[str, Any] = {
-        "pgp_keys": _files(",".join(flags["pgp_keys"])),
+        "pgp_keys": _read_key_files(",".join(flags["pgp_keys"])),
         "age_recipients": [key.strip() for key in ",".join(flags["age_recipients"]).split(",") if key.strip()],
     }
     with app.client() as client:
         if flags["rotate_root_key"]:
             counts = {"secret_shares": shares, "secret_threshold": threshold}
             client.logical.write("sys/rekey/init", {"rotate_root_key": True, **counts, **recipients})
-            began = client.keys.rekey_status()
+            status = client.keys.rekey_status()
         else:
-            began = client.keys.rekey_init(
+            status = client.keys.rekey_init(
                 shares=shares, threshold=threshold, verify=flags["verify"] is not False, **recipients
             )
     if flags["recover_from"]:
-        _recover(app, flags["recover_from"], began.nonce, yes=True)
+        _recover(app, flags["recover_from"], status.nonce, yes=True)
         return
     if flags["verify"] is False:
-        app.warn("the new keys will be in force unseen: if the answer that brings them is lost, nobody holds any.")
-    _rekey_show(app, began)
+        app.warn(
+            "the new keys take effect without verification: if the response that contains them is lost, nobody"
+            " has a valid key."
+        )
+    _rekey_show(app, status)
 
 
 def _recover(app: App, provider: str, nonce: str, *, yes: bool) -> None:
@@ -116,14 +142,16 @@ def _recover(app: App, provider: str, nonce: str, *, yes: bool) -> None:
     with app.client() as client:
         nonce = nonce or client.keys.rekey_status().nonce
         if not nonce:
-            raise LocalError("no rekey is under way. Begin with `holdfast operator rekey -init -recover-from=...`.")
+            raise LocalError(
+                "no rekey is in progress. Start one with `holdfast operator rekey -init -recover-from=...`."
+            )
         _show_new(app, client.keys.rekey_recover(nonce, provider))
 
 
 def _confirm_recovery(app: App, provider: str, *, yes: bool) -> None:
     app.confirm(
-        "The current unseal keys are to be replaced without any of them, and whoever reads the answer holds all new"
-        f" ones, by leave of the unseal provider {provider} and of your token alone.",
+        "This replaces the unseal keys without any current key, authorized only by your token and the unseal"
+        f" provider {provider}. Anyone who reads the response has all the new keys.",
         yes=yes,
     )
 
@@ -132,7 +160,7 @@ def _rekey_update(app: App, share: str | None, nonce: str) -> None:
     with app.client() as client:
         nonce = nonce or client.keys.rekey_status().nonce
         if not nonce:
-            raise LocalError("no rekey is under way. Begin with `holdfast operator rekey -init`.")
+            raise LocalError("no rekey is in progress. Start one with `holdfast operator rekey -init`.")
         step = client.keys.rekey_update(app.key_share(share, nonce), nonce)
     if isinstance(step, NewShares):
         _show_new(app, step)
@@ -144,14 +172,14 @@ def _rekey_verify(app: App, share: str | None, nonce: str) -> None:
     with app.client() as client:
         nonce = nonce or client.keys.rekey_status().verification_nonce
         if not nonce:
-            raise LocalError("no new keys wait for verification. See `holdfast operator rekey -status`.")
+            raise LocalError("no new keys are awaiting verification. See `holdfast operator rekey -status`.")
         status, done = client.keys.rekey_verify(app.key_share(share, nonce), nonce)
     if not done:
         _rekey_show(app, status)
         return
     app.show(
         {"complete": True, "set_id": status.set_id, "threshold": status.required},
-        lambda: f"The new keys (set {status.set_id}) are in force. Destroy the old ones.",
+        lambda: f"The new keys (set {status.set_id}) are now active. Destroy the old keys.",
     )
 
 
@@ -188,28 +216,31 @@ def _rekey_text(status: RekeyStatus) -> str:
     return table(("Key", "Value"), rows)
 
 
-def _show_new(app: App, made: NewShares) -> None:
+def _show_new(app: App, new_shares: NewShares) -> None:
     facts = {
-        "keys": list(made.shares),
-        "set_id": made.set_id,
-        "threshold": made.threshold,
-        "in_force": made.in_force,
-        "verification_nonce": made.verification_nonce or None,
-        "fingerprints": list(made.fingerprints),
+        "keys": list(new_shares.shares),
+        "set_id": new_shares.set_id,
+        "threshold": new_shares.threshold,
+        "in_force": new_shares.in_force,
+        "verification_nonce": new_shares.verification_nonce or None,
+        "fingerprints": list(new_shares.fingerprints),
     }
     words = {
-        "yes": "They are in force: the old keys unseal nothing any more.",
-        "pending": "They are NOT in force yet: the old keys still are. Give as many of the new ones as unseal, with\n"
-        f"`holdfast operator rekey -verify` (nonce {made.verification_nonce}).",
-        "unknown": "Whether they are in force could not be found out in time. Keep the old keys AND these, and see\n"
-        "`holdfast operator rekey -status`: it names the set in force.",
+        "yes": "The new keys are active. The old keys no longer unseal.",
+        "pending": "The new keys are NOT active yet; the old keys remain valid. Enter a threshold of the new keys"
+        f" with\n`holdfast operator rekey -verify` (nonce {new_shares.verification_nonce}).",
+        "unknown": "Timed out before confirming that the new keys are active. Keep the old keys AND the new keys, and"
+        " run\n`holdfast operator rekey -status` to see which set is active.",
     }
     lines: list[str] = []
-    for number, share in enumerate(made.shares, 1):
-        whom = f" (for {made.fingerprints[number - 1]})" if made.fingerprints else ""
+    for number, share in enumerate(new_shares.shares, 1):
+        whom = f" (for {new_shares.fingerprints[number - 1]})" if new_shares.fingerprints else ""
         lines.append(f"Key {number}{whom}: " + (f"\n{share}" if "\n" in share else share))
-    lines += ["", f"Set {made.set_id}; any {made.threshold} of these keys unseal a node. Nobody has another copy."]
-    lines.append(words[made.in_force])
+    lines += [
+        "",
+        f"Set {new_shares.set_id}; any {new_shares.threshold} of these keys unseal a node. This is the only copy.",
+    ]
+    lines.append(words[new_shares.in_force])
     app.show(facts, lambda: "\n".join(lines))
 
 
@@ -218,15 +249,25 @@ def _show_new(app: App, made: NewShares) -> None:
 @_init
 @status_option
 @_cancel
-@click.option("--generate-otp", is_flag=True, help="Print an OTP for -init -otp.")
-@click.option("--otp", default="", metavar="OTP", help="With -init: use it; with -decode: it was used.")
-@click.option("--decode", default="", metavar="TOKEN", help="The encoded token; asks for the OTP.")
-@click.option("--pgp-key", default="", metavar="FILE", help="With -init: encrypt the token to this public key.")
-@click.option("--dr-token", is_flag=True, help="A token to promote a secondary with, not a root token.")
+@click.option("--generate-otp", is_flag=True, help="Generate a one-time password (OTP) for -init -otp.")
+@click.option(
+    "--otp", default="", metavar="OTP", help="One-time password that encodes (-init) or decodes (-decode) the token."
+)
+@click.option(
+    "--decode", default="", metavar="TOKEN", help="Decode this encoded token. Prompts for the OTP unless -otp is set."
+)
+@click.option("--pgp-key", default="", metavar="FILE", help="With -init: encrypt the token to this PGP public key.")
+@click.option(
+    "--dr-token",
+    is_flag=True,
+    help="Generate a DR operation token, which promotes a secondary, instead of a root token.",
+)
 @_nonce
 @pass_app
 def generate_root(app: App, /, share: str | None, **flags: Any) -> None:
-    """Make a new root token, by a threshold of unseal keys; no token is needed.
+    """Generate a new root token from unseal keys.
+
+    Requires a threshold of unseal keys, but no token.
 
     \b
     Examples:
@@ -246,17 +287,17 @@ def generate_root(app: App, /, share: str | None, **flags: Any) -> None:
         app.show({"token": token}, lambda: token)
     elif flags["init"]:
         with app.client() as client:
-            keys = _files(flags["pgp_key"])
+            keys = _read_key_files(flags["pgp_key"])
             _root_show(app, _ceremony(client, flags).root_init(otp=flags["otp"], pgp_key=keys[0] if keys else ""))
     elif flags["cancel"]:
         with app.client() as client:
             _root_show(app, _ceremony(client, flags).root_cancel())
     else:
-        _root_give(app, share, flags)
+        _root_update(app, share, flags)
 
 
 def _ceremony(client: Client, flags: dict[str, Any]) -> Any:
-    """What makes the token."""
+    """Return the API that generates the requested kind of token."""
     if not flags["dr_token"]:
         return client.keys
     from holdfast.client.cli.operator.operation_token import OperationToken
@@ -264,13 +305,15 @@ def _ceremony(client: Client, flags: dict[str, Any]) -> Any:
     return OperationToken(client)
 
 
-def _root_give(app: App, share: str | None, flags: dict[str, Any]) -> None:
+def _root_update(app: App, share: str | None, flags: dict[str, Any]) -> None:
     with app.client() as client:
         status = _ceremony(client, flags).root_status()
         if not flags["status"]:
             nonce = flags["nonce"] or status.nonce
             if not nonce:
-                raise LocalError("nothing is under way. Begin with `holdfast operator generate-root -init`.")
+                raise LocalError(
+                    "no root token generation is in progress. Start one with `holdfast operator generate-root -init`."
+                )
             status = _ceremony(client, flags).root_update(app.key_share(share, nonce), nonce)
     _root_show(app, status)
 
@@ -302,29 +345,29 @@ def _root_show(app: App, status: RootStatus) -> None:
 
 
 def decode_token(encoded: str, otp: str) -> str:
-    """The token in what the ceremony gave. Raises LocalError when the two do not belong together."""
+    """Decode an OTP-encoded token. Raises LocalError if the OTP does not match."""
     try:
         mixed = base64.b64decode(encoded.strip() + "=" * (-len(encoded.strip()) % 4), validate=True)
     except binascii.Error:
-        raise LocalError("the encoded token is not base64: copy the whole line.", field="-decode") from None
+        raise LocalError("the encoded token is not valid base64. Copy the whole line.", field="-decode") from None
     if len(mixed) != len(otp.encode()):
-        raise LocalError("the OTP has another length than the encoded token.", field="-otp")
+        raise LocalError("the OTP and the encoded token have different lengths.", field="-otp")
     token = bytes(a ^ b for a, b in zip(mixed, otp.encode(), strict=True))
     if not token.isascii() or not token.decode("ascii").isprintable():
-        raise LocalError("the OTP is not the one that this token was encoded with.", field="-otp")
+        raise LocalError("the OTP does not match the encoded token.", field="-otp")
     return token.decode("ascii")
 
 
-def _files(names: str) -> list[str]:
-    """The contents of the named files as text: armored as it is, else base64."""
-    found = []
+def _read_key_files(names: str) -> list[str]:
+    """Read comma-separated key files. ASCII files are returned as they are, and binary files as base64."""
+    keys = []
     for name in (part.strip() for part in names.split(",") if part.strip()):
         try:
             raw = Path(name.removeprefix("@")).read_bytes().removeprefix(codecs.BOM_UTF8)
         except OSError as error:
-            raise LocalError(f"{name} cannot be read: {error.strerror}.", field="-pgp-keys") from None
+            raise LocalError(f"cannot read {name}: {error.strerror}.", field="-pgp-keys") from None
         if len(raw) > _PGP_FILE_BYTES_MAX:
             raise LocalError(f"{name} is too large for a public key.", field="-pgp-keys")
         text = raw.decode("ascii") if raw.isascii() else base64.b64encode(raw).decode()
-        found.append(text.strip())
-    return found
+        keys.append(text.strip())
+    return keys

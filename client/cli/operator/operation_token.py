@@ -1,4 +1,4 @@
-"""`operator generate-root -dr-token`: the token by which the holders of a secondary's shares decide about it."""
+"""`operator generate-root -dr-token`: generates a DR operation token from a secondary's unseal keys."""
 
 from __future__ import annotations
 
@@ -14,38 +14,38 @@ _PATH = "sys/replication/dr/secondary/generate-operation-token"
 
 
 class OperationToken:
-    """Has the methods of `client.keys` that make a root token, for this other token."""
+    """Generates a DR operation token through the same methods that `client.keys` has for a root token."""
 
     def __init__(self, client: Client) -> None:
         self._logical = client.logical
 
     def root_status(self) -> RootStatus:
-        """What is under way."""
+        """Return the status of the current attempt."""
         return _status(self._logical.read(f"{_PATH}/attempt").data)
 
     def root_init(self, *, otp: str = "", pgp_key: str = "") -> RootStatus:
-        """Begin."""
+        """Start an attempt."""
         given = {name: value for name, value in (("otp", otp), ("pgp_key", pgp_key)) if value}
         return _status(self._logical.write(f"{_PATH}/attempt", given).data)
 
     def root_update(self, share: str, nonce: str) -> RootStatus:
-        """Give a share."""
+        """Submit one key share."""
         return _status(self._logical.write(f"{_PATH}/update", {"key": share, "nonce": nonce}).data)
 
     def root_cancel(self) -> RootStatus:
-        """Give it up."""
+        """Cancel the current attempt."""
         return _status(self._logical.delete(f"{_PATH}/attempt").data)
 
 
 def _status(answer: Mapping[str, Any] | None) -> RootStatus:
-    found = answer or {}
+    fields = answer or {}
     return RootStatus(
-        required=found.get("required", 0),
-        nonce=found.get("nonce", ""),
-        progress=found.get("progress", 0),
-        pgp_fingerprint=found.get("pgp_fingerprint", ""),
-        otp_length=found.get("otp_length", 0),
-        complete=found.get("complete", False),
-        otp=found.get("otp", ""),
-        encoded_token=found.get("encoded_token", ""),
+        required=fields.get("required", 0),
+        nonce=fields.get("nonce", ""),
+        progress=fields.get("progress", 0),
+        pgp_fingerprint=fields.get("pgp_fingerprint", ""),
+        otp_length=fields.get("otp_length", 0),
+        complete=fields.get("complete", False),
+        otp=fields.get("otp", ""),
+        encoded_token=fields.get("encoded_token", ""),
     )

@@ -1,4 +1,4 @@
-"""`holdfast operator raft`: the members of the cluster."""
+"""`holdfast operator raft`: cluster membership."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 
 
 CLUSTER_PORT = 8201
-"""The port for the other nodes, where an address names none."""
+"""The default port for node-to-node traffic."""
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def raft() -> None:
-    """Show and change the members of the cluster.
+    """Manage the Raft cluster and its snapshots.
 
     \b
     Example:
@@ -45,19 +45,21 @@ raft.add_command(join_token)
 @click.argument("node_id")
 @click.argument("cluster_address", required=False, metavar="CLUSTER_ADDRESS")
 @click.argument("api_address", required=False, metavar="API_ADDRESS")
-@click.option("--force", is_flag=True, help="Add the node though nothing answers at its cluster address yet.")
+@click.option("--force", is_flag=True, help="Add the node even if its cluster address is not reachable yet.")
 @joining_options
 @pass_app
 def join(
     app: App, /, node_id: str, cluster_address: str | None, api_address: str | None, *, force: bool, **options: str
 ) -> None:
-    """Add a node, named as in its node.yaml. It votes as soon as it has caught up.
+    """Add a node to the cluster.
 
-    It is the cluster that is asked (-address), and the new node that is named; a node does not ask to be let in. So
-    Vault's `join https://NODE` joins nothing here: it says whether that node is a member, and what to type if not.
+    NODE_ID and the addresses must match the new node's node.yaml. The node becomes a voter once it has caught up.
 
-    With -join-token it is the other way round: run on the new machine, this makes it the node, and needs nothing but
-    the token. Its key is made there; its certificate, the CA and node.yaml are written to -config-dir.
+    Unlike in Vault, this request goes to the cluster (-address), not to the new node. Vault's form `join https://NODE`
+    only reports whether that node is a member, and how to add it if not.
+
+    With -join-token, run the command on the new machine instead; only the token is needed. The node's private key is
+    generated there, and its certificate, the CA and node.yaml are written to -config-dir.
 
     \b
     Examples:
@@ -66,27 +68,27 @@ def join(
     """
     if cluster_address is None or api_address is None:
         if "://" in node_id:
-            _show_other_node(app, node_id)
+            _handle_vault_style_join(app, node_id)
             return
-        raise click.UsageError("Name the new node: its id, its cluster address and its API address.")
+        raise click.UsageError("Specify the new node's ID, cluster address and API address.")
     cluster_address, api_address = parse_address(cluster_address, CLUSTER_PORT), parse_address(api_address)
     if options["join_token"]:
         if force:
-            raise click.UsageError("-force goes without -join-token.")
+            raise click.UsageError("-force cannot be combined with -join-token.")
         become_node(app, node_id, cluster_address, api_address, options)
     unused = next((name for name, value in options.items() if value), None)
     if unused is not None:
-        raise click.UsageError(f"-{unused.replace('_', '-')} goes with -join-token.")
+        raise click.UsageError(f"-{unused.replace('_', '-')} requires -join-token.")
     with app.client() as client:
         index = client.raft.join(node_id, cluster_address=cluster_address, api_address=api_address, force=force)
     app.show(
         {"data": {"node_id": node_id, "index": index}},
-        lambda: f"{node_id} joined. It votes once it has caught up; unseal it so that it serves.",
+        lambda: f"{node_id} joined. It becomes a voter once it has caught up. Unseal it so that it can serve requests.",
     )
 
 
-def _show_other_node(app: App, url: str) -> None:
-    """Vault's `join https://NODE`: done when the node is a member. Raises LocalError with what to type when not."""
+def _handle_vault_style_join(app: App, url: str) -> None:
+    """Handle Vault's `join https://NODE`: succeed for a member, and otherwise raise LocalError with instructions."""
     address = parse_address(url)
     with app.client() as client:
         try:
@@ -103,7 +105,7 @@ def _show_other_node(app: App, url: str) -> None:
 @raft.command("list-peers", context_settings=SETTINGS)
 @pass_app
 def list_peers(app: App) -> None:
-    """Show the members as the leader sees them.
+    """List the cluster members, as seen by the leader.
 
     \b
     Examples:
@@ -118,13 +120,14 @@ def list_peers(app: App) -> None:
 
 @raft.command("remove-peer", context_settings=SETTINGS)
 @click.argument("node_id", shell_complete=completers.peers)
-@click.option("--force", is_flag=True, help="Remove it although no write is answered until others have caught up.")
+@click.option("--force", is_flag=True, help="Remove the node even if writes then stall until other nodes catch up.")
 @unasked_option
 @pass_app
 def remove_peer(app: App, node_id: str, *, force: bool) -> None:
-    """Remove a node from the cluster for good.
+    """Permanently remove a node from the cluster.
 
-    Refused while the voters that are left have no healthy majority: start them, or remove those that are dead first.
+    The removal is rejected if the remaining voters have no healthy majority. Start them, or remove the dead nodes
+    first.
 
     \b
     Example:
@@ -132,7 +135,7 @@ def remove_peer(app: App, node_id: str, *, force: bool) -> None:
     """
     with app.client() as client:
         index = client.raft.remove_peer(node_id, force=force)
-    app.show({"data": {"node_id": node_id, "index": index}}, lambda: f"{node_id} is no member any more.")
+    app.show({"data": {"node_id": node_id, "index": index}}, lambda: f"Removed {node_id} from the cluster.")
 
 
 raft.add_command(snapshot)
@@ -142,10 +145,10 @@ raft.add_command(autopilot)
 @raft.command(context_settings=SETTINGS)
 @pass_app
 def replica(app: App) -> None:
-    """Show the digest of a node's state, to compare nodes with.
+    """Show a node's state digests, to compare replicas.
 
-    Concerns the node of the first address, sealed or not, and needs no token. Two nodes that have applied up to the
-    same index must show the same digests.
+    Queries the node at the first address, sealed or not, and needs no token. Two nodes at the same applied index must
+    show the same digests.
 
     \b
     Example:

@@ -1,4 +1,4 @@
-"""`holdfast operator raft autopilot`: the members' health, and what the leader may do about it."""
+"""`holdfast operator raft autopilot`: member health and automatic membership changes."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from holdfast.client.durations import format_duration, parse_duration
 from holdfast.client.operator_results import AutopilotConfiguration, AutopilotServer, AutopilotState
 
 UNREACHED_S = 10.0
-"""How long a member may take to answer its leader for the first time before that is shown."""
+"""How long a member may go without ever responding to the leader before a hint is shown."""
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def autopilot() -> None:
-    """Show the members' health, and say what the leader may do about it.
+    """Show member health and configure autopilot.
 
     \b
     Example:
@@ -28,21 +28,21 @@ def autopilot() -> None:
 @autopilot.command(context_settings=SETTINGS)
 @pass_app
 def state(app: App) -> None:
-    """Show the cluster as its leader sees it.
+    """Show the cluster's health, as seen by the leader.
 
     \b
     Example:
       holdfast operator raft autopilot state
     """
     with app.client() as client:
-        seen = client.raft.autopilot_state()
-    app.show({"data": _state_value(seen)}, lambda: _state_text(seen))
+        cluster = client.raft.autopilot_state()
+    app.show({"data": _state_value(cluster)}, lambda: _state_text(cluster))
 
 
 @autopilot.command("get-config", context_settings=SETTINGS)
 @pass_app
 def get_config(app: App) -> None:
-    """Show what autopilot may do.
+    """Show the autopilot configuration.
 
     \b
     Example:
@@ -54,12 +54,28 @@ def get_config(app: App) -> None:
 
 
 @autopilot.command("set-config", context_settings=SETTINGS)
-@click.option("--cleanup-dead-servers", type=bool, help="Remove members that are dead (false).")
-@click.option("--dead-server-last-contact-threshold", metavar="DURATION", help="Dead after so long (24h; at least 1m).")
-@click.option("--min-quorum", type=int, help="Leave at least so many voters; at least 3 to clean up.")
-@click.option("--server-stabilization-time", metavar="DURATION", help="A new member votes when healthy so long (10s).")
-@click.option("--last-contact-threshold", metavar="DURATION", help="Unhealthy without contact for so long (10s).")
-@click.option("--max-trailing-logs", type=int, help="Unhealthy when so many entries behind (1000).")
+@click.option("--cleanup-dead-servers", type=bool, help="Remove dead members automatically (initially false).")
+@click.option(
+    "--dead-server-last-contact-threshold",
+    metavar="DURATION",
+    help="Time without contact after which a member is dead (initially 24h; at least 1m).",
+)
+@click.option(
+    "--min-quorum", type=int, help="Minimum number of voters that cleanup leaves; at least 3 to enable cleanup."
+)
+@click.option(
+    "--server-stabilization-time",
+    metavar="DURATION",
+    help="Time a new member must be healthy before it becomes a voter (initially 10s).",
+)
+@click.option(
+    "--last-contact-threshold",
+    metavar="DURATION",
+    help="Time without contact after which a member is unhealthy (initially 10s).",
+)
+@click.option(
+    "--max-trailing-logs", type=int, help="Log entries a member may lag before it is unhealthy (initially 1000)."
+)
 @pass_app
 def set_config(
     app: App,
@@ -70,31 +86,33 @@ def set_config(
     last_contact_threshold: str | None,
     max_trailing_logs: int | None,
 ) -> None:
-    """Say what autopilot may do. What is not named stays as it is.
+    """Change the autopilot configuration.
+
+    Settings that you omit are unchanged.
 
     \b
     Example:
       holdfast operator raft autopilot set-config -cleanup-dead-servers=true -min-quorum=3
     """
 
-    def given(text: str | None, name: str) -> timedelta | None:
+    def optional_duration(text: str | None, name: str) -> timedelta | None:
         return None if text is None else parse_duration(text, field=name)
 
     with app.client() as client:
         config = client.raft.set_autopilot_config(
             cleanup_dead_servers=cleanup_dead_servers,
-            dead_server_last_contact_threshold=given(
+            dead_server_last_contact_threshold=optional_duration(
                 dead_server_last_contact_threshold, "-dead-server-last-contact-threshold"
             ),
             min_quorum=min_quorum,
-            server_stabilization_time=given(server_stabilization_time, "-server-stabilization-time"),
-            last_contact_threshold=given(last_contact_threshold, "-last-contact-threshold"),
+            server_stabilization_time=optional_duration(server_stabilization_time, "-server-stabilization-time"),
+            last_contact_threshold=optional_duration(last_contact_threshold, "-last-contact-threshold"),
             max_trailing_logs=max_trailing_logs,
         )
     app.show({"data": _config_value(config)}, lambda: _config_text(config))
 
 
-def _state_value(seen: AutopilotState) -> dict[str, object]:
+def _state_value(cluster: AutopilotState) -> dict[str, object]:
     servers = {
         server.node_id: {
             "id": server.node_id,
@@ -106,19 +124,19 @@ def _state_value(seen: AutopilotState) -> dict[str, object]:
             "last_index": server.last_index,
             "last_term": server.last_term,
         }
-        for server in seen.servers
+        for server in cluster.servers
     }
     return {
-        "healthy": seen.healthy,
-        "failure_tolerance": seen.failure_tolerance,
-        "leader": seen.leader,
-        "voters": list(seen.voters),
+        "healthy": cluster.healthy,
+        "failure_tolerance": cluster.failure_tolerance,
+        "leader": cluster.leader,
+        "voters": list(cluster.voters),
         "servers": servers,
     }
 
 
-def _state_text(seen: AutopilotState) -> str:
-    whole = {"Healthy": seen.healthy, "Failure Tolerance": seen.failure_tolerance, "Leader": seen.leader}
+def _state_text(cluster: AutopilotState) -> str:
+    whole = {"Healthy": cluster.healthy, "Failure Tolerance": cluster.failure_tolerance, "Leader": cluster.leader}
     headings = ["Node", "Address", "Status", "Healthy", "Stable For", "Last Contact", "Last Term", "Last Index"]
     rows: list[list[object]] = [
         [
@@ -131,23 +149,23 @@ def _state_text(seen: AutopilotState) -> str:
             server.last_term,
             server.last_index,
         ]
-        for server in seen.servers
+        for server in cluster.servers
     ]
     unreached = [
         why_unreached(server.node_id, server.address, server.last_contact.total_seconds())
-        for server in seen.servers
+        for server in cluster.servers
         if not (server.healthy or server.last_index)
     ]
     return "\n".join([f"{pairs(whole)}\n\n{table(headings, rows)}", *filter(None, unreached)])
 
 
 def why_unreached(node_id: str, address: str, silent_s: float) -> str:
-    """What to look at when the leader has had no answer at all from a member; empty while it is too early to say."""
+    """Return a hint about a member that has never responded to the leader, or "" if it is too early to tell."""
     if silent_s < UNREACHED_S:
         return ""
     return (
-        f"{node_id} has not answered this leader once in {silent_s:.0f}s: see that it runs, that {address} is its "
-        "cluster address, and that its certificate is for this node id."
+        f"{node_id} has never responded to this leader in {silent_s:.0f}s. Check that it is running, that its"
+        f" cluster address is {address}, and that its certificate is for this node ID."
     )
 
 

@@ -1,4 +1,4 @@
-"""`holdfast operator raft join -join-token=...`: make this machine a node. The work is that of `holdfastd join`."""
+"""`holdfast operator raft join -join-token=...`: sets up this machine as a node by delegating to `holdfastd join`."""
 
 from __future__ import annotations
 
@@ -15,27 +15,27 @@ from holdfast.client.local_errors import LocalError
 F = TypeVar("F", bound=Callable[..., Any])
 
 _OPTIONS = (
-    ("--join-token", "TOKEN", "On the new machine: the join token; @FILE, or - for standard input."),
-    ("--config-dir", "DIR", "Where node.yaml and the certificates are written.  [default: /etc/holdfast]"),
-    ("--data-dir", "DIR", "Where the node will keep its data.  [default: /var/lib/holdfast]"),
-    ("--bind", "HOST", "The host to listen on.  [default: as dialled]"),
-    ("--metrics-bind", "ADDRESS", "The port of metrics and health."),
+    ("--join-token", "TOKEN", "Join token, used on the new machine. Accepts @FILE, or - for standard input."),
+    ("--config-dir", "DIR", "Directory to write node.yaml and the certificates to.  [default: /etc/holdfast]"),
+    ("--data-dir", "DIR", "Data directory of the new node.  [default: /var/lib/holdfast]"),
+    ("--bind", "HOST", "Host that the new node listens on.  [default: the host in its addresses]"),
+    ("--metrics-bind", "ADDRESS", "Listen address for metrics and health checks."),
 )
 
 
 def joining_options(command: F) -> F:
-    """The options that go with a join token."""
+    """Add the options for joining with a token."""
     for name, metavar, text in reversed(_OPTIONS):
         command = click.option(name, default="", metavar=metavar, help=text)(command)
     return command
 
 
 def become_node(app: App, node_id: str, cluster_address: str, api_address: str, options: Mapping[str, str]) -> NoReturn:
-    """Hand over to `holdfastd join`."""
+    """Replace this process with `holdfastd join`."""
     if app.format is Format.YAML:
-        raise LocalError("join answers as a table or as JSON with -join-token.", field="-format")
+        raise LocalError("-join-token supports only the table and json formats.", field="-format")
     if not options["join_token"].startswith(("-", "@")):
-        app.warn("the join token is on the command line, where others can see it. Use -join-token=@FILE or =-.")
+        app.warn("the join token is on the command line, where other users can see it. Use -join-token=@FILE or =-.")
     arguments = ["join", "--node-id", node_id, "--cluster-address", cluster_address, "--api-address", api_address]
     for name, value in options.items():
         if value:
@@ -44,16 +44,17 @@ def become_node(app: App, node_id: str, cluster_address: str, api_address: str, 
 
 
 def how_to_join(address: str) -> str:
-    """What to type instead of Vault's `operator raft join https://NODE`, which has a new node ask to be let in.
-    address: host:port of the API of a node that is no member as far as could be asked."""
+    """Return the instructions that replace Vault's `operator raft join https://NODE`.
+
+    address: the API host:port of a node that is not known to be a member.
+    """
     host, _, port = address.rpartition(":")
     return (
-        f"nothing was joined: {address} is not known as a member, and a Holdfast node does not ask to be let in; the"
-        f" cluster takes it in. Make a join token, with -address of a member (once before that:"
-        f" `holdfast operator pki import-ca`):\n"
-        f"  holdfast operator raft join-token create -node-id=NODE > join.txt\n"
-        f"and on the new machine, here for {host}:\n"
-        f"  holdfast operator raft join NODE {host}:8201 {host}:{port} -join-token=@join.txt\n"
-        f"For a node that runs with a node.yaml and certificates of this cluster already, ask a member instead:\n"
-        f"  holdfast operator raft join NODE {host}:8201 {host}:{port}"
+        f"nothing was joined: {address} is not a known member. Unlike in Vault, the cluster adds a node; the"
+        " node does not request to join. Create a join token with -address set to a member (this requires"
+        " `holdfast operator pki import-ca` once):\n  holdfast operator raft join-token create -node-id=NODE"
+        f" > join.txt\nThen run on the new machine, {host}:\n  holdfast operator raft join NODE {host}:8201"
+        f" {host}:{port} -join-token=@join.txt\nIf the node already runs with a node.yaml and this cluster's"
+        f" certificates, send this to a member instead:\n  holdfast operator raft join NODE {host}:8201"
+        f" {host}:{port}"
     )

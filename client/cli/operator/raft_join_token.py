@@ -1,4 +1,4 @@
-"""`holdfast operator raft join-token`: one-time tokens that let new machines in, and what came in by them."""
+"""`holdfast operator raft join-token`: single-use tokens that add nodes, and the nodes that joined with them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ _TOKENS, _NODES = "sys/join-token", "sys/join-node"
 
 @click.group("join-token", cls=Group, context_settings=SETTINGS)
 def join_token() -> None:
-    """Make and revoke join tokens. Whoever holds one can make one machine a node, until it is used or has expired.
+    """Create and revoke join tokens.
+
+    Anyone who holds a join token can add one node to the cluster, until the token is used or expires.
 
     \b
     Examples:
@@ -22,11 +24,13 @@ def join_token() -> None:
 
 
 @join_token.command(context_settings=SETTINGS)
-@click.option("--ttl", default="1h", show_default=True, metavar="DURATION", help="How long it can be used.")
-@click.option("--node-id", default="", metavar="ID", help="The only node id that may use it.")
-@click.option("--host", "hosts", multiple=True, metavar="HOST", help="The only hosts that the node may be at.")
-@click.option("--non-voter", is_flag=True, help="The node never votes: it replicates and serves.")
-@click.option("--share-keys", is_flag=True, help="Let members hand the root key to the node.")
+@click.option("--ttl", default="1h", show_default=True, metavar="DURATION", help="Time until the join token expires.")
+@click.option("--node-id", default="", metavar="ID", help="Restrict the token to this node ID.")
+@click.option(
+    "--host", "hosts", multiple=True, metavar="HOST", help="Restrict the token to a node at this host. Can be repeated."
+)
+@click.option("--non-voter", is_flag=True, help="Join as a non-voter, which replicates and serves but never votes.")
+@click.option("--share-keys", is_flag=True, help="Allow members to send the root key to the node, to unseal it.")
 @pass_app
 def create(
     app: App,
@@ -36,10 +40,11 @@ def create(
     non_voter: bool,  # noqa: FBT001
     share_keys: bool,  # noqa: FBT001
 ) -> None:
-    """Make a join token, and print it: it is shown this once. Hand it on like a password.
+    """Create a join token.
 
-    Name the node's id and hosts where you know them: then a token that was stolen is of no use for any other.
-    The cluster must be able to sign certificates: see `holdfast operator pki import-ca`.
+    The token is shown only once; treat it like a password. Restrict it with -node-id and -host if you can, so that a
+    stolen token cannot add any other node. The cluster must be able to sign certificates: see `holdfast operator pki
+    import-ca`.
 
     \b
     Examples:
@@ -53,14 +58,14 @@ def create(
         "voter": not non_voter,
         "share_keys": share_keys,
     }
-    made = app.write(_TOKENS, data)
-    app.show({"data": dict(made)}, lambda: str(made["join_token"]))
+    created = app.write(_TOKENS, data)
+    app.show({"data": dict(created)}, lambda: str(created["join_token"]))
 
 
 @join_token.command("list", context_settings=SETTINGS)
 @pass_app
 def list_(app: App) -> None:
-    """List join tokens: their ids, never the tokens themselves.
+    """List the IDs and the status of join tokens.
 
     \b
     Example:
@@ -77,7 +82,7 @@ def list_(app: App) -> None:
 @click.argument("token_id", metavar="ID")
 @pass_app
 def revoke(app: App, token_id: str) -> None:
-    """Revoke a join token by its id, as `list` shows it.
+    """Revoke a join token by the ID that `list` shows.
 
     \b
     Example:
@@ -87,22 +92,24 @@ def revoke(app: App, token_id: str) -> None:
         names = (client.logical.list(_TOKENS).data or {}).get("keys", [])
         (name,) = [name for name in names if name.startswith(token_id)][:1] or [token_id]
         client.logical.delete(f"{_TOKENS}/{name}")
-    app.say("The join token is of no use any more.")
+    app.say("Revoked the join token.")
 
 
 @join_token.command(context_settings=SETTINGS)
 @click.argument("node_id")
-@click.option("--revoke", "withdraw", is_flag=True, help="Trust it no more.")
+@click.option("--revoke", "withdraw", is_flag=True, help="Stop sending the root key to the node.")
 @pass_app
 def trust(app: App, node_id: str, withdraw: bool) -> None:  # noqa: FBT001
-    """Let members hand the root key to a node that came in by a join token.
+    """Allow members to send the root key to a node.
+
+    Applies to nodes that joined with a join token.
 
     \b
     Example:
       holdfast operator raft join-token trust node-4
     """
     app.write(f"{_NODES}/{node_id}", {"share_keys": not withdraw})
-    app.say(f"Members {'no longer ' if withdraw else ''}hand the root key to {node_id}.")
+    app.say(f"Members {'no longer' if withdraw else 'now'} send the root key to {node_id}.")
 
 
 @join_token.command(context_settings=SETTINGS)
@@ -110,7 +117,9 @@ def trust(app: App, node_id: str, withdraw: bool) -> None:  # noqa: FBT001
 @unasked_option
 @pass_app
 def forget(app: App, node_id: str) -> None:
-    """Let a node id that a token was used for be used once more. Remove the node that has it first.
+    """Allow a node ID to join with a token again.
+
+    Remove the node that has this ID from the cluster first.
 
     \b
     Example:

@@ -1,4 +1,4 @@
-"""`holdfast operator raft recover`: after a majority is lost for good. The work is that of `holdfastd recover`."""
+"""`holdfast operator raft recover`: recovery from permanent quorum loss, delegated to `holdfastd recover`."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from holdfast.client.cli.server import run_node
 from holdfast.client.local_errors import LocalError
 
 _FOLDERS = click.option(
-    "--data-dir", "data_dirs", multiple=True, metavar="DIR", help="A stopped node's data folder. May be repeated."
+    "--data-dir", "data_dirs", multiple=True, metavar="DIR", help="Data directory of a stopped node. Can be repeated."
 )
 _REPORTS = click.argument("reports", nargs=-1, metavar="[REPORT]...")
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def recover() -> None:
-    """Go on after a majority of the nodes is lost for good. Runs on the nodes' machines, while the nodes are stopped.
+    """Recover from the permanent loss of quorum.
 
-    Everything acknowledged that the survivors have is kept. What only the lost nodes had is lost. If the lost nodes can
-    come back, bring them back instead.
+    Run these commands on the surviving machines while their nodes are stopped. All acknowledged writes that a survivor
+    has are kept; writes that only the lost nodes had are lost. If the lost nodes can be restored, restore them instead.
 
     \b
     Example:
@@ -31,17 +31,19 @@ def recover() -> None:
 
 
 @recover.command(context_settings=SETTINGS)
-@click.option("--data-dir", required=True, metavar="DIR", help="The stopped node's data folder.")
-@click.option("--out", default="", metavar="FILE", help="Write the report here.")
+@click.option("--data-dir", required=True, metavar="DIR", help="Data directory of the stopped node.")
+@click.option("--out", default="", metavar="FILE", help="File to write the report to.")
 @pass_app
 def inspect(app: App, data_dir: str, out: str) -> None:
-    """Read a stopped node's folder, and write a report to compare with those of other machines.
+    """Write a report on a stopped node's data directory.
+
+    `plan` and `apply` compare the reports of all survivors.
 
     \b
     Example:
       holdfast operator raft recover inspect -data-dir=/var/lib/holdfast -out=node-4.json
     """
-    _hand_over(app, ["inspect", "--data-dir", data_dir, *(["--out", out] if out else [])])
+    _run_recover(app, ["inspect", "--data-dir", data_dir, *(["--out", out] if out else [])])
 
 
 @recover.command(context_settings=SETTINGS)
@@ -49,25 +51,29 @@ def inspect(app: App, data_dir: str, out: str) -> None:
 @_REPORTS
 @pass_app
 def plan(app: App, data_dirs: tuple[str, ...], reports: tuple[str, ...]) -> None:
-    """Compare all survivors: who has what, who is the best, what is lost. Changes nothing.
+    """Compare the survivors without changing anything.
+
+    Shows what each survivor has, which has the most complete log, and what is lost.
 
     \b
     Examples:
       holdfast operator raft recover plan node-4.json node-5.json
       holdfast operator raft recover plan -data-dir=./node-4/data -data-dir=./node-5/data
     """
-    _hand_over(app, ["plan", *_survivors(data_dirs, reports)])
+    _run_recover(app, ["plan", *_survivors(data_dirs, reports)])
 
 
 @recover.command(context_settings=SETTINGS)
 @_FOLDERS
 @_REPORTS
-@click.option("--confirm", default="", metavar="CLUSTER", help="The cluster's name, where nobody can be asked for it.")
+@click.option(
+    "--confirm", default="", metavar="CLUSTER", help="Confirm with the cluster's name instead of being prompted."
+)
 @click.option("--cluster-address", default="", metavar="ADDRESS", help="The node's new cluster address, if it moved.")
 @click.option("--api-address", default="", metavar="ADDRESS", help="The node's new API address, if it moved.")
 @click.option(
     "--give-up-restore", is_flag=True,
-    help="Give up a restore whose snapshot file is nowhere any more, and everything written after it.",
+    help="Abandon a pending restore whose snapshot file is lost, and every write after it.",
 )  # fmt: skip
 @pass_app
 def apply(
@@ -79,9 +85,10 @@ def apply(
     api_address: str,
     give_up_restore: bool,  # noqa: FBT001
 ) -> None:
-    """Make the survivor with the best log the only member of the cluster. Asks for the cluster's name first.
+    """Rebuild the cluster from the best survivor.
 
-    Its data folder must be one of those named; the other survivors can be folders or reports.
+    The survivor with the most complete log becomes the only member. Pass its directory with -data-dir; the other
+    survivors can be directories or reports. Prompts for the cluster's name first.
 
     \b
     Examples:
@@ -91,15 +98,15 @@ def apply(
     given = (("--confirm", confirm), ("--cluster-address", cluster_address), ("--api-address", api_address))
     options = [part for name, value in given if value for part in (name, value)]
     options += ["--give-up-restore"] if give_up_restore else []
-    _hand_over(app, ["apply", *options, *_survivors(data_dirs, reports)])
+    _run_recover(app, ["apply", *options, *_survivors(data_dirs, reports)])
 
 
 def _survivors(data_dirs: tuple[str, ...], reports: tuple[str, ...]) -> list[str]:
     return [*(part for data_dir in data_dirs for part in ("--data-dir", data_dir)), "--", *reports]
 
 
-def _hand_over(app: App, arguments: list[str]) -> None:
+def _run_recover(app: App, arguments: list[str]) -> None:
     if app.format is Format.YAML:
-        raise LocalError("recover answers as a table or as JSON.", field="-format")
+        raise LocalError("recover supports only the table and json formats.", field="-format")
     command = ["recover", arguments[0], "--format", str(app.format), *arguments[1:]]
     run_node(command)

@@ -1,4 +1,4 @@
-"""`holdfast operator rotate`, `key-status`, `rotate-config`: the key that encrypts the data."""
+"""`holdfast operator rotate`, `key-status` and `rotate-config`: the data encryption key."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ from holdfast.client.key_results import KeyStatus
 @status_option
 @pass_app
 def rotate(app: App, status: bool) -> None:  # noqa: FBT001
-    """Make a new key that encrypts the data from now on. Data under old keys stays readable and is re-encrypted.
+    """Rotate the data encryption key.
+
+    New writes use the new key. Existing data stays readable and is re-encrypted.
 
     \b
     Examples:
@@ -25,14 +27,16 @@ def rotate(app: App, status: bool) -> None:  # noqa: FBT001
       holdfast operator rotate -status
     """
     with app.client() as client:
-        shown = client.keys.status() if status else client.keys.rotate()
-    _show_keys(app, shown)
+        current = client.keys.status() if status else client.keys.rotate()
+    _show_keys(app, current)
 
 
 @click.command("key-status", cls=Command, context_settings=SETTINGS)
 @pass_app
 def key_status(app: App) -> None:
-    """Show the key that encrypts the data: its term, when it came, how often it was used, and the re-encryption.
+    """Show the status of the data encryption key.
+
+    Includes its term, install time and encryption count, and the progress of re-encryption.
 
     \b
     Example:
@@ -43,14 +47,24 @@ def key_status(app: App) -> None:
 
 
 @click.command("rotate-config", cls=Command, context_settings=SETTINGS)
-@click.option("--interval", metavar="DURATION", help="Rotate when the key is so old, e.g. 90d; 0 for never.")
-@click.option("--max-encryptions", type=click.IntRange(min=1), help="Rotate before the key was used so often.")
-@click.option("--reencrypt/--no-reencrypt", default=None, help="Bring old data under the new key.")
-@click.option("--rate", type=click.IntRange(min=1), help="Records that are re-encrypted in a second at most.")
-@click.option("--keep-terms", type=click.IntRange(min=1), help="Newest keys that are kept when nothing needs them.")
+@click.option("--interval", metavar="DURATION", help="Rotate the key at this age, e.g. 90d (0: never).")
+@click.option(
+    "--max-encryptions",
+    type=click.IntRange(min=1),
+    help="Rotate the key before it has performed this many encryptions.",
+)
+@click.option(
+    "--reencrypt/--no-reencrypt", default=None, help="Re-encrypt existing data with the new key after a rotation."
+)
+@click.option("--rate", type=click.IntRange(min=1), help="Maximum number of records to re-encrypt per second.")
+@click.option(
+    "--keep-terms", type=click.IntRange(min=1), help="Number of recent keys to retain even when no data uses them."
+)
 @pass_app
 def rotate_config(app: App, /, interval: str | None, **changes: Any) -> None:
-    """Change when the key of the data is replaced by itself. What is not named stays; without flags it is shown.
+    """Configure automatic rotation of the encryption key.
+
+    Settings that you omit are unchanged. Without flags, shows the current configuration.
 
     \b
     Examples:
@@ -59,15 +73,15 @@ def rotate_config(app: App, /, interval: str | None, **changes: Any) -> None:
     """
     with app.client() as client:
         if interval is None and all(value is None for value in changes.values()):
-            shown = client.keys.status()
+            current = client.keys.status()
         else:
             age = None if interval is None else parse_duration(interval, field="-interval")
-            shown = client.keys.configure_rotation(interval=age, **changes)
-    _show_keys(app, shown)
+            current = client.keys.configure_rotation(interval=age, **changes)
+    _show_keys(app, current)
 
 
 def _show_keys(app: App, status: KeyStatus) -> None:
-    policy, at = status.policy, status.reencryption
+    policy, reencryption = status.policy, status.reencryption
     facts: dict[str, Any] = {
         "term": status.term,
         "install_time": timestamp(status.install_time),
@@ -79,14 +93,14 @@ def _show_keys(app: App, status: KeyStatus) -> None:
         "reencrypt": policy.reencrypt,
         "rate": policy.rate,
         "keep_terms": policy.keep_terms,
-        "reencryption": at
+        "reencryption": reencryption
         and {
-            "target_term": at.target_term,
-            "finished": at.finished,
-            "scanned": at.scanned,
-            "rewritten": at.rewritten,
-            "start_time": timestamp(at.start_time),
-            "finish_time": timestamp(at.finish_time),
+            "target_term": reencryption.target_term,
+            "finished": reencryption.finished,
+            "scanned": reencryption.scanned,
+            "rewritten": reencryption.rewritten,
+            "start_time": timestamp(reencryption.start_time),
+            "finish_time": timestamp(reencryption.finish_time),
         },
     }
     rows: list[tuple[str, Any]] = [
@@ -97,11 +111,15 @@ def _show_keys(app: App, status: KeyStatus) -> None:
         ("Rotation by age", f"{policy.interval_s} s" if policy.interval_s else "off"),
         ("Rotation by count", policy.max_encryptions),
     ]
-    if at is None:
+    if reencryption is None:
         rows.append(("Re-encryption", "none so far" if policy.reencrypt else "off"))
     else:
-        state = "finished" if at.finished else "under way"
+        state = "finished" if reencryption.finished else "under way"
         rows.append(
-            ("Re-encryption", f"to term {at.target_term} {state}: {at.scanned} records seen, {at.rewritten} rewritten")
+            (
+                "Re-encryption",
+                f"to term {reencryption.target_term} {state}: "
+                f"{reencryption.scanned} records seen, {reencryption.rewritten} rewritten",
+            )
         )
     app.show(facts, lambda: table(("Key", "Value"), rows))

@@ -1,4 +1,4 @@
-"""`holdfast operator seal-provider`: the unseal providers of the cluster."""
+"""`holdfast operator seal-provider`: manages auto-unseal providers."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from holdfast.client.cli.output import pairs, table, timestamp
 from holdfast.client.local_errors import LocalError
 from holdfast.client.seal_provider_results import HEALTHY, SealProvider, SealProviderHealth, SealProviderList
 
-_FOR_DEVELOPMENT = "The key of a provider of type age lies beside the node: it is for development only."
+_FOR_DEVELOPMENT = "An age provider's key is stored on the node itself, so it is for development only."
 
 
 @click.group("seal-provider", cls=Group, context_settings=SETTINGS)
 def seal_provider() -> None:
-    """Show and change the unseal providers.
+    """Manage auto-unseal providers.
 
-    A provider holds a key under which the root key is wrapped once more, so that a node with
-    `seal.on_quorum_return: auto` is unsealed without people. The key shares unseal always, with or without providers.
+    A provider holds a key that wraps an additional copy of the root key, so that a node with `seal.on_quorum_return:
+    auto` unseals automatically. The key shares always work too.
 
     \b
     Example:
@@ -31,15 +31,28 @@ def seal_provider() -> None:
 
 
 @seal_provider.command(context_settings=SETTINGS)
-@click.option("--type", "kind", required=True, metavar="TYPE", help="See below.")
-@click.option("--name", required=True, metavar="NAME", help="As in seal.providers of every node.yaml.")
-@click.option("--priority", type=click.IntRange(1, 1000), default=100, show_default=True, help="The lowest is first.")
+@click.option(
+    "--type",
+    "kind",
+    required=True,
+    metavar="TYPE",
+    help="Provider type: transit, awskms, azurekeyvault, gcpckms, pkcs11 or age.",
+)
+@click.option("--name", required=True, metavar="NAME", help="Provider name, matching seal.providers in each node.yaml.")
+@click.option(
+    "--priority",
+    type=click.IntRange(1, 1000),
+    default=100,
+    show_default=True,
+    help="Providers with lower values are tried first.",
+)
 @click.argument("parameters", nargs=-1, metavar="[KEY=VALUE]...")
 @pass_app
 def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ...]) -> None:
-    """Add a provider. The leader has it wrap the root key and unwrap it again first.
+    """Add an auto-unseal provider.
 
-    Credentials are no parameters: each node has its own, in seal.providers of its node.yaml.
+    The leader first checks that the provider can wrap and unwrap the root key. Credentials are not parameters: each
+    node has its own, under seal.providers in its node.yaml.
 
     \b
     transit        address=https://HOST:8200 key=NAME [mount=transit] [namespace=NS]
@@ -59,7 +72,7 @@ def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ..
         provider = client.seal_providers.add(name, type=kind, priority=priority, parameters=given)
     if provider.development:
         app.warn(_FOR_DEVELOPMENT)
-    app.show(_facts(provider), lambda: f"{provider.name} was added; every node checks it from now on.")
+    app.show(_facts(provider), lambda: f"{provider.name} was added; every node now checks its health.")
 
 
 @seal_provider.command(context_settings=SETTINGS)
@@ -67,7 +80,9 @@ def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ..
 @unasked_option
 @pass_app
 def remove(app: App, name: str) -> None:
-    """Remove a provider. Its key will unseal no node any more; the key shares always do.
+    """Remove an auto-unseal provider.
+
+    Its key can no longer unseal any node. The key shares still can.
 
     \b
     Example:
@@ -81,7 +96,7 @@ def remove(app: App, name: str) -> None:
 @seal_provider.command("list", context_settings=SETTINGS)
 @pass_app
 def list_(app: App) -> None:
-    """Show the providers, and how each node found them when it last asked.
+    """List the providers and their health on each node.
 
     \b
     Examples:
@@ -97,7 +112,9 @@ def list_(app: App) -> None:
 @click.argument("name", shell_complete=completers.seal_providers)
 @pass_app
 def test(app: App, name: str) -> None:
-    """Have the node (-address) check a provider now. The exit code is 2 when it is not healthy.
+    """Check a provider's health from one node.
+
+    -address selects the node. The exit code is 2 if the provider is unhealthy.
 
     \b
     Example:
@@ -112,7 +129,7 @@ def test(app: App, name: str) -> None:
 
 
 def health_facts(provider: SealProviderHealth) -> dict[str, Any]:
-    """A provider's health as programs get it."""
+    """Return a provider's health as it appears in JSON output."""
     return {
         "name": provider.name,
         "type": provider.type,
@@ -127,7 +144,7 @@ def health_facts(provider: SealProviderHealth) -> dict[str, Any]:
 
 
 def health_text(provider: SealProviderHealth) -> str:
-    """A provider's health in a few words."""
+    """Summarize a provider's health in one line."""
     shown = f"{provider.name} ({provider.type}): {provider.health}"
     return f"{shown}, for development only" if provider.development else shown
 
@@ -169,7 +186,7 @@ def _list_facts(known: SealProviderList) -> dict[str, Any]:
 
 def _list_text(known: SealProviderList) -> str:
     if not known.providers:
-        return "There are no unseal providers; the key shares unseal the nodes."
+        return "No auto-unseal providers are configured; nodes are unsealed with key shares."
     headings = ("Name", "Type", "Priority", "Node", "Health", "Last Check", "Last Success", "Reason")
     rows: list[tuple[object, ...]] = []
     for provider in known.providers:
@@ -177,7 +194,9 @@ def _list_text(known: SealProviderList) -> str:
         for member in known.members:
             found = next((each for each in member.providers if each.name == provider.name), None)
             if found is None:
-                rows.append((*shown, member.node_id, "unknown", None, None, member.error or "not yet seen by it"))
+                rows.append(
+                    (*shown, member.node_id, "unknown", None, None, member.error or "not yet checked by this node")
+                )
             else:
                 rows.append((*shown, member.node_id, found.health, found.last_check, found.last_success, found.message))
     text = table(headings, rows)

@@ -1,4 +1,4 @@
-"""`holdfast operator raft snapshot`: the state of the cluster as a file, and back."""
+"""`holdfast operator raft snapshot`: saves, inspects and restores snapshots."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def snapshot() -> None:
-    """Save, look at and restore the state of the whole cluster.
+    """Save, inspect and restore cluster snapshots.
 
     \b
     Examples:
@@ -32,12 +32,13 @@ def snapshot() -> None:
 
 @snapshot.command(context_settings=SETTINGS)
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--force", is_flag=True, help="Replace a file of this name.")
+@click.option("--force", is_flag=True, help="Overwrite the file if it exists.")
 @pass_app
 def save(app: App, file: Path, force: bool) -> None:  # noqa: FBT001
-    """Save the state of the cluster to a file, and verify the file.
+    """Save a snapshot to a file and verify it.
 
-    The file is ciphertext; it opens only with a threshold of the shares that are in use now. Keep both, apart.
+    The file is encrypted, and only a threshold of the current unseal keys can open it. Keep those keys, and store them
+    separately from the file.
 
     \b
     Example:
@@ -54,22 +55,22 @@ def save(app: App, file: Path, force: bool) -> None:  # noqa: FBT001
 @snapshot.command("list", context_settings=SETTINGS)
 @pass_app
 def list_(app: App) -> None:
-    """Show the snapshots that the leader has saved by the clock.
+    """List the scheduled snapshots saved by the leader.
 
     \b
     Example:
       holdfast operator raft snapshot list
     """
     with app.client() as client:
-        found = client.snapshots.list()
-    rows = [[one.name, one.size, one.created, one.index] for one in found.snapshots]
+        listing = client.snapshots.list()
+    rows = [[entry.name, entry.size, entry.created, entry.index] for entry in listing.snapshots]
     facts = [
-        {"name": one.name, "size": one.size, "created": timestamp(one.created), "index": one.index}
-        for one in found.snapshots
+        {"name": entry.name, "size": entry.size, "created": timestamp(entry.created), "index": entry.index}
+        for entry in listing.snapshots
     ]
     app.show(
-        {"data": {"target": found.target, "snapshots": facts}},
-        lambda: f"In {found.target}:\n\n{table(['Name', 'Size', 'Created', 'Raft Index'], rows)}",
+        {"data": {"target": listing.target, "snapshots": facts}},
+        lambda: f"In {listing.target}:\n\n{table(['Name', 'Size', 'Created', 'Raft Index'], rows)}",
     )
 
 
@@ -77,7 +78,9 @@ def list_(app: App) -> None:
 @click.argument("file", type=click.Path(path_type=Path))
 @pass_app
 def inspect_(app: App, file: Path) -> None:
-    """Check a snapshot file, every byte of it, and show what it holds. Needs no cluster.
+    """Verify a snapshot file and show its metadata.
+
+    Checks every byte of the file. Does not contact a cluster.
 
     \b
     Examples:
@@ -90,15 +93,15 @@ def inspect_(app: App, file: Path) -> None:
 
 @snapshot.command(context_settings=SETTINGS)
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--force", is_flag=True, help="Also restore a snapshot with other keys than the cluster's.")
+@click.option("--force", is_flag=True, help="Restore even if the snapshot's keys differ from the cluster's.")
 @yes_option
 @pass_app
 def restore(app: App, file: Path, force: bool, yes: bool) -> None:  # noqa: FBT001
-    """Replace the state of the whole cluster by that of a snapshot.
+    """Replace the cluster's state with a snapshot.
 
-    Everything written since the snapshot is gone, on every node: secrets, tokens, policies, mounts. Tokens that were
-    revoked since are valid again. A snapshot whose keys are not the cluster's is refused; with -force it is restored
-    with its own seal, and then every node is sealed and opens with the shares that belong to the snapshot.
+    Everything written since the snapshot is lost on every node: secrets, tokens, policies and mounts. Tokens revoked
+    since then become valid again. A snapshot with different keys is rejected unless you pass -force; every node is then
+    sealed and needs the snapshot's unseal keys.
 
     \b
     Examples:
@@ -117,13 +120,13 @@ def restore(app: App, file: Path, force: bool, yes: bool) -> None:  # noqa: FBT0
 
 def _confirm(cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:
     question = (
-        f"The whole state of the cluster {cluster_name} will be replaced by the snapshot of"
-        f" {info.metadata.cluster_name} of {info.metadata.created}. Everything acknowledged since then is gone, and"
-        " tokens revoked since then are valid again."
+        f"The entire state of the cluster {cluster_name} will be replaced by the snapshot of"
+        f" {info.metadata.cluster_name} taken at {info.metadata.created}. All writes since then are lost, and"
+        " tokens revoked since then become valid again."
     )
     if force:
-        question += " If its keys are others, every node is sealed and opens with that snapshot's shares only."
-    click.echo(f"{question}\nType the name of the cluster to go ahead: ", nl=False, err=True)
+        question += " If the snapshot has different keys, every node is sealed and needs the snapshot's unseal keys."
+    click.echo(f"{question}\nType the name of the cluster to continue: ", nl=False, err=True)
     if sys.stdin.readline().strip() != cluster_name:
         raise Declined("Nothing was done.")
 
@@ -131,28 +134,28 @@ def _confirm(cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:
 def _outcome(done: RestoredState) -> str:
     lines = [f"Restored at Raft index {done.index}, on {', '.join(done.prepared)}."]
     if done.unprepared:
-        lines.append(f"These follow by themselves as soon as they can: {', '.join(done.unprepared)}.")
+        lines.append(f"These nodes will restore automatically when they can: {', '.join(done.unprepared)}.")
     if done.keys_replaced:
         lines.append("Every node is sealed. Unseal it with `holdfast operator unseal` and the snapshot's shares.")
     return "\n".join(lines)
 
 
 class Meter:
-    """How far a transfer is, on a terminal only."""
+    """A transfer progress line, shown only on a terminal."""
 
     def __init__(self, what: str) -> None:
         self._what = what
         self._shown = -1
 
     def show(self, done: int, expected: int) -> None:
-        """So many bytes of about so many."""
+        """Show that `done` of about `expected` bytes have been transferred."""
         percent = min(100, 100 * done // max(1, expected))
         if percent != self._shown and sys.stderr.isatty():
             self._shown = percent
             click.echo(f"\r{self._what}: {done / 2**20:.1f} MiB, {percent} %", nl=False, err=True)
 
     def end(self) -> None:
-        """The transfer is over."""
+        """End the progress line."""
         if self._shown >= 0:
             click.echo("", err=True)
 
@@ -193,6 +196,6 @@ def _text(info: SnapshotInfo) -> str:
             "Size": f"{info.size} bytes",
             **{f"Records ({name})": count for name, count in sorted(meta.records.items())},
             "SHA-256": info.sha256,
-            "Verified": "every hash and every count is right",
+            "Verified": "all hashes and counts match",
         }
     )

@@ -18,9 +18,10 @@ _UNSENT = f"{DR}/unsent"
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def unsent() -> None:
-    """Recover the changes that this cluster had and a promoted cluster lacked.
+    """Recover changes that a promoted cluster lacks.
 
-    Run these commands at the old primary, or at another secondary of it, with a token that has sudo.
+    These are changes that this cluster had and the promoted cluster did not. Run these commands at the old primary, or
+    at another secondary of it, with a token that has sudo.
 
     \b
     Examples:
@@ -33,7 +34,9 @@ def unsent() -> None:
 @click.argument("path", default="")
 @pass_app
 def list_changes(app: App, path: str) -> None:
-    """List the writes, deletions and revocations that the primary lacks, optionally only those at or below PATH.
+    """List the changes that the primary lacks.
+
+    Shows writes, deletions and revocations, optionally only those at or below PATH.
 
     \b
     Examples:
@@ -52,7 +55,7 @@ def list_changes(app: App, path: str) -> None:
 @click.argument("path")
 @pass_app
 def read(app: App, path: str) -> None:
-    """Print the newest unsent version of the KV secret at PATH.
+    """Print the newest unsent version of a KV secret.
 
     \b
     Example:
@@ -68,9 +71,9 @@ def read(app: App, path: str) -> None:
 @yes_option
 @pass_app
 def apply(app: App, path: str, force: bool, yes: bool) -> None:  # noqa: FBT001
-    """Re-apply unsent changes at the primary, optionally only those at or below PATH.
+    """Re-apply unsent changes at the primary.
 
-    Changes that have a conflict are skipped and listed.
+    PATH limits the changes to those at or below it. Changes that have a conflict are skipped and listed.
 
     \b
     Examples:

@@ -159,7 +159,7 @@ def test_a_secret_goes_through_its_whole_life(command: Holdfast, node: FakeNode)
     gone = command("kv", "get", "-field=x", "secret/a/b")
     assert (gone.code, gone.err) == (
         2,
-        "Error: version 3 is deleted; `holdfast kv undelete -versions=3` brings it back.\n",
+        "Error: version 3 is deleted; restore it with `holdfast kv undelete -versions=3`.\n",
     )
     assert command("kv", "rollback", "-version=1", "secret/a/b").code == 2
     assert command("kv", "undelete", "-versions=3", "secret/a/b").code == 0
@@ -187,10 +187,10 @@ def test_values_come_from_standard_input_or_from_an_unseen_prompt(
     assert command("kv", "put", "secret/a/b", "x=-", "y=-", stdin="once").code == 1
     monkeypatch.setattr(getpass, "getpass", lambda prompt: f"typed at {prompt}")
     command("kv", "put", "secret/a/b", "x=-", "y=-", terminal=True)
-    assert command("kv", "get", "-field=y", "secret/a/b").out == "typed at Value of y (not shown): "
+    assert command("kv", "get", "-field=y", "secret/a/b").out == "typed at Value of y (will be hidden): "
     monkeypatch.setattr(getpass, "getpass", lambda _prompt: "")
     assert "write x=" in command("kv", "put", "secret/a/b", "x=-", terminal=True).err.lower()
-    assert command("kv", "get", "-field=x", "secret/a/b").out == "typed at Value of x (not shown): "
+    assert command("kv", "get", "-field=x", "secret/a/b").out == "typed at Value of x (will be hidden): "
 
 
 def test_a_secret_on_the_command_line_is_warned_of_once_and_only_on_a_terminal(command: Holdfast) -> None:
@@ -206,7 +206,7 @@ def test_a_secret_on_the_command_line_is_warned_of_once_and_only_on_a_terminal(c
 @pytest.mark.parametrize(
     ("arguments", "question"),
     [
-        (["kv", "destroy", "-versions=1", "secret/a/b"], "version 1 for good"),
+        (["kv", "destroy", "-versions=1", "secret/a/b"], "permanently destroys version 1"),
         (["kv", "metadata", "delete", "secret/a/b"], "all its versions"),
     ],
 )
@@ -229,7 +229,7 @@ def test_what_destroys_data_is_asked_for_on_a_terminal_and_done_at_once_by_a_scr
 def test_nothing_is_asked_for_where_that_is_forbidden(command: Holdfast) -> None:
     for line in (["login"], ["operator", "unseal"], ["login", "-method=userpass", "username=amy"]):
         told = command(*line, "-non-interactive", terminal=True)
-        assert (told.code, "no terminal" in told.err) == (1, True), told
+        assert (told.code, "without a terminal" in told.err) == (1, True), told
 
 
 @pytest.mark.parametrize("arguments", [["operator", "seal"], ["operator", "raft", "remove-peer", "node-3", "-yes"]])
@@ -293,7 +293,7 @@ def test_an_error_says_what_happened_and_what_to_do_and_is_json_for_programs(com
     assert told.out == ""
     assert told.err == (
         "Error: this node is sealed. Unseal it with `holdfast operator unseal`, or use another node.\n"
-        f"Asked: {node.address}.\n"
+        f"Tried: {node.address}.\n"
     )  # fmt: skip
     told = command("kv", "get", "secret/a/b", "-format=json")
     assert told.out == ""
@@ -304,19 +304,19 @@ def test_an_error_says_what_happened_and_what_to_do_and_is_json_for_programs(com
     node.sealed = False
     wrong = command("kv", "get", "secret/a/b", HOLDFAST_TOKEN="hvs.wrong")
     assert "Next: run `holdfast login`" in wrong.err
-    assert "Asked:" not in wrong.err, "every node says the same"
+    assert "Tried:" not in wrong.err, "every node says the same"
     nobody = command("kv", "get", "secret/a/b", "-address=127.0.0.1:1,127.0.0.1:2", HOLDFAST_MAX_RETRIES="0")
     assert nobody.code == 2
-    assert "Asked: 127.0.0.1:1, 127.0.0.1:2." in nobody.err
+    assert "Tried: 127.0.0.1:1, 127.0.0.1:2." in nobody.err
     node.sealed = True
     sealed = command("kv", "get", "secret/a/b", f"-address=127.0.0.1:1,{node.address}", HOLDFAST_MAX_RETRIES="0")
-    assert f"Asked: 127.0.0.1:1 (UNAVAILABLE), {node.address} (SEALED)." in sealed.err
+    assert f"Tried: 127.0.0.1:1 (UNAVAILABLE), {node.address} (SEALED)." in sealed.err
 
 
 def test_what_the_message_says_to_do_is_not_said_twice() -> None:
     for error in (
         errors.Uninitialized("add this node with `holdfast operator raft join`"),
-        errors.OutcomeUnknown("It may have happened. Look at the current state before repeating it."),
+        errors.OutcomeUnknown("It may have happened. Check the current state before retrying."),
     ):
         assert next_step(error) == ""
     assert "sealed or not" in next_step(errors.NoLeader("no leader is known"))
@@ -411,12 +411,12 @@ def test_one_ceremony_unseals_the_cluster_and_reports_each_node(tmp_path: Path, 
         assert more.code == 0
         assert "1/3" in more.out
         assert "More keys are needed to unseal the cluster." in more.out
-        assert "Give 2 more to this node: `holdfast operator unseal -cluster`." in more.out
+        assert "Enter 2 more on this node: `holdfast operator unseal -cluster`." in more.out
         command("operator", "unseal", "-cluster", SHARES[1], *there)
         done = command("operator", "unseal", "-cluster", SHARES[2], *there)
         assert done.code == 2, "a node stayed sealed"
         assert [line.split()[0] for line in done.out.splitlines()[-3:]] == ["node-2", "node-3", "node-4"]
-        assert "was unsealed already" in done.out
+        assert "already unsealed" in done.out
         assert "node node-4 cannot be reached" in done.out
         for share in SHARES[:3]:
             facts = command("operator", "unseal", "-cluster", "-format=json", share, *there).json()
@@ -443,16 +443,16 @@ def test_members_are_listed_added_and_removed(command: Holdfast) -> None:
     servers = command("operator", "raft", "list-peers", "-format=json").json()["data"]["config"]["servers"]
     assert [server["node_id"] for server in servers] == ["node-1", "node-2", "node-3"]
     assert command("operator", "raft", "join", "node-4", "10.0.0.4:8201", "10.0.0.4:8200").code == 0
-    assert command("operator", "raft", "remove-peer", "node-4", "-yes").out == "node-4 is no member any more.\n"
-    assert command("operator", "step-down").out == "node-2 leads now.\n"
+    assert command("operator", "raft", "remove-peer", "node-4", "-yes").out == "Removed node-4 from the cluster.\n"
+    assert command("operator", "step-down").out == "node-2 is now the leader.\n"
 
 
 def test_a_member_that_never_answered_is_named_with_what_to_look_at() -> None:
     silent = Peer("node-4", "10.0.0.4:8201", "10.0.0.4:8200", last_contact_ms=35_000)
     known = PeerList((silent,), index=9, term=2, commit_index=40, applied_index=40)
-    assert "node-4 has not answered this leader once in 35s: see that it runs" in _text(known)
+    assert "node-4 has never responded to this leader in 35s. Check that it is running" in _text(known)
     for fine in ({"last_contact_ms": 900}, {"connected": True}, {"match_index": 7}, {"leader": True}):
-        assert "not answered" not in _text(replace(known, peers=(replace(silent, **fine),)))
+        assert "never responded" not in _text(replace(known, peers=(replace(silent, **fine),)))
 
 
 def test_autopilot_is_shown_and_configured(command: Holdfast) -> None:

@@ -35,12 +35,12 @@ def test_every_provider_is_shown_as_every_node_finds_it() -> None:
     assert "2026-01-02T03:04:05Z" in rows["node-1"]
     assert rows["node-2"].endswith("see its IAM policy")
     assert rows["node-3"].endswith("not delivered")
-    assert rows["node-4"].endswith("not yet seen by it")
+    assert rows["node-4"].endswith("not yet checked by this node")
     assert "development" not in text
     facts = cli._list_facts(SealProviderList((kms,), members))["data"]
     assert facts["providers"][0]["parameters"] == {"key_id": "k"}
     assert facts["members"][2] == {"node_id": "node-3", "error": "not delivered", "providers": []}
-    assert "shares unseal" in cli._list_text(SealProviderList((), members))
+    assert "unsealed with key shares" in cli._list_text(SealProviderList((), members))
 
 
 def test_a_provider_for_development_says_so_everywhere() -> None:

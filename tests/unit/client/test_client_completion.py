@@ -143,7 +143,7 @@ def test_bash_replaces_what_follows_the_last_break(line: str, word: str, settled
 
 def test_without_a_shell_to_set_up_nothing_is_claimed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["-autocomplete-install"], App(environment={"SHELL": "/bin/sh"}, home=tmp_path)) == 1
-    assert "neither bash" in capsys.readouterr().err
+    assert "found no bash" in capsys.readouterr().err
     assert not list(tmp_path.iterdir())
 
 

@@ -59,7 +59,7 @@ def test_a_cluster_that_is_there_already_is_refused_as_a_target(
 ) -> None:
     code, told = drill("seal", node.address)
     assert code == 1
-    assert f"a drill is held on a cluster that it makes itself, never on {node.address}" in told
+    assert f"a drill runs only on a cluster that it creates, never on {node.address}" in told
     assert (handed_over, node.cluster.calls) == ([], [])
 
 
@@ -78,7 +78,7 @@ def test_a_configuration_says_what_seals_do_and_what_is_said_wins(
     ]  # fmt: skip
     file.write_text("- nothing")
     code, told = drill("seal", f"-config={file}")
-    assert (code, "is not the configuration of a node" in told) == (1, True)
+    assert (code, "is not a valid node configuration" in told) == (1, True)
 
 
 def test_a_cluster_that_does_not_answer_is_an_error_that_says_how_to_go_on(
@@ -98,7 +98,7 @@ def test_without_the_node_it_says_what_to_install(drill: Drill, monkeypatch: pyt
 
 
 def test_hints_are_for_a_terminal_that_takes_part(drill: Drill, tmp_path: Path) -> None:
-    assert "no drill is under way" in drill("-hint")[1]
+    assert "no drill is running" in drill("-hint")[1]
     assert "has ended" in drill("-hint", HOLDFAST_DRILL=str(tmp_path / "gone"))[1]
     assert "`exit` ends it" in drill("seal", HOLDFAST_DRILL=str(tmp_path))[1]
 

@@ -21,8 +21,8 @@ from holdfast.proto.errors import OutcomeUnknown, Overloaded, PermissionDenied, 
 
 
 @pytest.fixture
-def kept() -> run._Kept:
-    return run._Kept(mock.Mock(), mock.Mock(due_s=0.0), mock.Mock(), threading.Event(), ["x"], "restart")
+def kept() -> run._Supervisor:
+    return run._Supervisor(mock.Mock(), mock.Mock(due_s=0.0), mock.Mock(), threading.Event(), ["x"], "restart")
 
 
 def test_the_watch_begins_anew(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,19 +64,19 @@ def test_all_secrets_are_watched_however_many_of_a_mount() -> None:
     ("error", "again_s"), [(Unavailable("away"), run.AGAIN_S), (PermissionDenied("no"), run.REFUSED_S)]
 )
 def test_a_change_that_could_not_be_read_is_looked_at_again(
-    kept: run._Kept, monkeypatch: pytest.MonkeyPatch, error: Exception, again_s: float
+    kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, error: Exception, again_s: float
 ) -> None:
     monkeypatch.setattr(run, "elapsed_s", lambda: 100.0)
     kept._read = mock.Mock(side_effect=[error, {"A": "2"}])
-    assert kept._now({"A": "1"}) == {"A": "1"}
-    assert kept._again_s == 100 + again_s
-    assert kept._now({"A": "1"}) == {"A": "2"}
+    assert kept._refresh({"A": "1"}) == {"A": "1"}
+    assert kept._retry_at_s == 100 + again_s
+    assert kept._refresh({"A": "1"}) == {"A": "2"}
 
 
 @pytest.fixture
 def _signals() -> Iterator[None]:
     """What a program's parent handles is this process's own again afterwards."""
-    mine = {number: signal.getsignal(number) for number in run.PASSED_ON}
+    mine = {number: signal.getsignal(number) for number in run.FORWARDED_SIGNALS}
     yield
     for number, handler in mine.items():
         signal.signal(number, handler)
@@ -100,7 +100,7 @@ def test_the_programs_end_does_not_wait_for_the_cluster(tmp_path: Path) -> None:
     app, known = mock.Mock(environment=os.environ), mock.Mock(due_s=0.0)
     command = [sys.executable, "-c", f"open({str(gate)!r}).read(); raise SystemExit(3)"]
     try:
-        assert run._Kept(app, known, read, threading.Event(), command, "restart").until_it_ends({}) == 3
+        assert run._Supervisor(app, known, read, threading.Event(), command, "restart").run_until_exit({}) == 3
         assert answered == []
     finally:
         over.set()
@@ -111,20 +111,20 @@ def test_a_sandbox_may_lack_what_only_helps(monkeypatch: pytest.MonkeyPatch) -> 
     for call in ("pidfd_open", "waitid"):
         monkeypatch.setattr(os, call, mock.Mock(side_effect=OSError(errno.ENOSYS, "Function not implemented")))
     app, known = mock.Mock(environment=os.environ), mock.Mock(due_s=math.inf)
-    kept = run._Kept(app, known, dict, threading.Event(), ["sh", "-c", "exit 3"], "ignore")
-    kept._again_s = elapsed_s() + 3600
-    assert kept.until_it_ends({}) == 3
+    kept = run._Supervisor(app, known, dict, threading.Event(), ["sh", "-c", "exit 3"], "ignore")
+    kept._retry_at_s = elapsed_s() + 3600
+    assert kept.run_until_exit({}) == 3
 
 
 @pytest.mark.parametrize("in_front", [True, False])
 def test_a_signal_that_the_terminal_sends_to_all_is_not_passed_on(
-    kept: run._Kept, monkeypatch: pytest.MonkeyPatch, *, in_front: bool
+    kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, *, in_front: bool
 ) -> None:
     monkeypatch.setattr(run, "is_in_front", lambda: in_front)
     kept._replacing, kept._process = False, mock.Mock()
     kept._process.poll.return_value = None
     for number in (signal.SIGINT, signal.SIGTERM):
-        kept._pass_on(number, None)
+        kept._forward_signal(number, None)
     sent = [call.args[0] for call in kept._process.send_signal.call_args_list]
     assert sent == ([signal.SIGTERM] if in_front else [signal.SIGINT, signal.SIGTERM])
 

@@ -37,7 +37,7 @@ WHOLE = Wanted("", "db", ""), Wanted("", "api", "")
     [
         (API, "two fields would be PASSWORD"),
         ({"Password": "x"}, "PASSWORD"),
-        ({"path": "/v1"}, "a field is called PATH"),
+        ({"path": "/v1"}, "would overwrite the PATH variable"),
     ],
 )
 def test_a_field_that_would_replace_another_or_path_is_refused(api: Mapping[str, str], reason: str) -> None:
