@@ -115,11 +115,6 @@ def _show_keys(app: App, status: KeyStatus) -> None:
         rows.append(("Re-encryption", "none so far" if policy.reencrypt else "off"))
     else:
         state = "finished" if reencryption.finished else "under way"
-        rows.append(
-            (
-                "Re-encryption",
-                f"to term {reencryption.target_term} {state}: "
-                f"{reencryption.scanned} records seen, {reencryption.rewritten} rewritten",
-            )
-        )
+        progress = f"{reencryption.scanned} records seen, {reencryption.rewritten} rewritten"
+        rows.append(("Re-encryption", f"to term {reencryption.target_term} {state}: {progress}"))
     app.show(facts, lambda: table(("Key", "Value"), rows))

@@ -189,7 +189,7 @@ def test_values_come_from_standard_input_or_from_an_unseen_prompt(
     command("kv", "put", "secret/a/b", "x=-", "y=-", terminal=True)
     assert command("kv", "get", "-field=y", "secret/a/b").out == "typed at Value of y (will be hidden): "
     monkeypatch.setattr(getpass, "getpass", lambda _prompt: "")
-    assert "write x=" in command("kv", "put", "secret/a/b", "x=-", terminal=True).err.lower()
+    assert "use x=" in command("kv", "put", "secret/a/b", "x=-", terminal=True).err.lower()
     assert command("kv", "get", "-field=x", "secret/a/b").out == "typed at Value of x (will be hidden): "
 
 

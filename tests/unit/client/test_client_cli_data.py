@@ -51,7 +51,7 @@ def test_only_a_literal_value_of_a_secret_key_name_counts_as_exposed(argument: s
 @pytest.mark.parametrize(
     ("content", "words"),
     [
-        (b'{"a": 1, "a": 2}', "twice"),
+        (b'{"a": 1, "a": 2}', "duplicate key"),
         (b"[1]", "JSON object"),
         (b'{"a": ', "line 1"),
         ('{"a": "ä"}'.encode("utf-16"), "UTF-16 text"),

@@ -35,7 +35,7 @@ WHOLE = Wanted("", "db", ""), Wanted("", "api", "")
 @pytest.mark.parametrize(
     ("api", "reason"),
     [
-        (API, "two fields would be PASSWORD"),
+        (API, "two fields map to PASSWORD"),
         ({"Password": "x"}, "PASSWORD"),
         ({"path": "/v1"}, "would overwrite the PATH variable"),
     ],
