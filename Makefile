@@ -22,7 +22,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process compiles the whole product again
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-results chaos chaos-results chaos-tools fmt proto lock wheels clean
+.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -136,6 +136,9 @@ proto: dev $(VENV)/protoc/.installed ## generate the stubs from proto/v1/*.proto
 	  --plugin=protoc-gen-mypy=$(BIN)/protoc-gen-mypy --mypy_out=quiet:src \
 	  --plugin=protoc-gen-mypy_grpc=$(BIN)/protoc-gen-mypy_grpc --mypy_grpc_out=quiet:src \
 	  src/holdfast/proto/v1/*.proto
+
+reference: dev ## regenerate the reference of HTTP paths, commands, node.yaml, metrics and error codes in docs/reference/
+	@PYTHONPATH=tests $(BIN)/python -m reference.generate
 
 lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (with Python 3.11)
 	@$(COMPILE) -o requirements/build.txt requirements/build.in

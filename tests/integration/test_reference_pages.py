@@ -1,0 +1,22 @@
+"""The generated pages in docs/reference/ match the product's declarations."""
+
+import re
+
+import pytest
+from reference import metrics
+from reference.generate import generated_pages, stored_pages
+from support.checkout import ROOT
+
+
+@pytest.mark.slow
+def test_the_generated_reference_is_current() -> None:
+    expected, stored = generated_pages(), stored_pages()
+    outdated = sorted(name for name in expected.keys() | stored.keys() if expected.get(name) != stored.get(name))
+    assert not outdated, "run `make reference`"
+
+
+def test_the_generator_finds_every_metric_that_released_nodes_expose() -> None:
+    released = re.findall(r"^metric (\S+) (\w+):", (ROOT / "tests/released/api-facea219.txt").read_text(), re.MULTILINE)
+    page = metrics.pages()["metrics.md"]
+    assert released
+    assert [name for name, kind in released if f"| `{name}` | {kind} |" not in page] == []

@@ -1,0 +1,32 @@
+"""Writes the generated reference pages."""
+
+from support.checkout import ROOT
+
+from reference import commands, errors, http_paths, metrics, settings
+from reference.markdown import NOTICE
+
+FOLDER = ROOT / "docs/reference"
+
+
+def generated_pages() -> dict[str, str]:
+    """Return what each page should contain, by its path below docs/reference/."""
+    return errors.pages() | settings.pages() | metrics.pages() | commands.pages() | http_paths.pages()
+
+
+def stored_pages() -> dict[str, str]:
+    """Return the generated pages in the checkout."""
+    pages = {str(path.relative_to(FOLDER)): path.read_text() for path in FOLDER.rglob("*.md")}
+    return {name: text for name, text in pages.items() if text.startswith(NOTICE)}
+
+
+def main() -> None:
+    pages = generated_pages()
+    for name in stored_pages().keys() - pages.keys():
+        (FOLDER / name).unlink()
+    for name, text in pages.items():
+        (FOLDER / name).parent.mkdir(exist_ok=True)
+        (FOLDER / name).write_text(text)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,65 @@
+"""The reference of metrics, from the node's Prometheus instruments and collectors."""
+
+import importlib
+import inspect
+from collections.abc import Iterator
+from typing import Any, Self
+
+from prometheus_client.core import Metric
+from support.checkout import ROOT, tracked
+
+from holdfast.server.telemetry.metrics import CallMeter, Metrics
+from reference.markdown import page, prose, table
+
+INTRODUCTION = """\
+A node serves these metrics in Prometheus format at `/metrics` on the metrics port, and at
+`/v1/sys/metrics?format=prometheus`, together with the standard `process_*` and `python_gc_*` metrics.
+Some appear only on the leader, or only with replication or a seal provider.
+[Monitoring](../operations/monitoring.md) suggests alerts."""
+
+
+class Placeholder(float):
+    """Stands in for all node state, so that a collector declares its metrics without a running node."""
+
+    def __getattr__(self, name: str) -> Self:
+        return self
+
+    def __call__(self, *_: Any) -> Self:
+        return self
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(())
+
+    def __len__(self) -> int:
+        return 0
+
+
+def pages() -> dict[str, str]:
+    """Return the page of all metrics, by file name."""
+    rows = {}
+    for family, labels in (*_registered(), *_collected()):
+        if family.name.startswith("holdfast_"):
+            name = family.name + ("_total" if family.type == "counter" else "")
+            label_names = ", ".join(f"`{label}`" for label in labels)
+            rows[name] = [f"`{name}`", family.type, label_names, prose(family.documentation)]
+    listing = table(["metric", "type", "labels", "description"], (rows[name] for name in sorted(rows)))
+    return {"metrics.md": page("Metrics", INTRODUCTION, listing)}
+
+
+def _registered() -> Iterator[tuple[Metric, tuple[str, ...]]]:
+    for collector in Metrics(version="")._registry._collector_to_names:
+        for family in collector.collect():
+            yield family, getattr(family, "_labelnames", getattr(collector, "_labelnames", ()))
+
+
+def _collected() -> Iterator[tuple[Metric, tuple[str, ...]]]:
+    """Run every method in `server/` that yields metrics, other than those that `Metrics` registers itself."""
+    for path in tracked("server/*.py"):
+        if "Iterator[Metric]" not in path.read_text():
+            continue
+        module = importlib.import_module(".".join(["holdfast", *path.relative_to(ROOT).with_suffix("").parts]))
+        for _, cls in inspect.getmembers(module, inspect.isclass):
+            if cls.__module__ == module.__name__ and not issubclass(cls, CallMeter):
+                for method in filter(inspect.isgeneratorfunction, vars(cls).values()):
+                    if method.__annotations__.get("return") == "Iterator[Metric]":
+                        yield from ((family, family._labelnames) for family in method(Placeholder(1)))

@@ -1,0 +1,72 @@
+# The description of each key of node.yaml, for docs/reference/node-yaml.md.
+node_id: The node's name, which must be the common name of its certificate. Lower-case letters, digits and inner hyphens; at most 63 characters.
+data_dir: The directory for the Raft log and the stored data.
+api.bind: The `host:port` on which the node listens for clients.
+api.tls.cert_file: The PEM certificate of the client port.
+api.tls.key_file: The PEM private key of the client port.
+api.tls.ca_file: The PEM certificate of the CA that issued `api.tls.cert_file`.
+api.advertise: The `host:port` that clients are told to use. Defaults to `api.bind`.
+api.certificate_bind: A second client port, which is then the only one that requests [client certificates](../auth-methods/cert.md).
+cluster.bind: The `host:port` on which the node listens for other nodes.
+cluster.tls.cert_file: The PEM certificate that identifies the node to other nodes.
+cluster.tls.key_file: The PEM private key of that certificate.
+cluster.tls.ca_file: The PEM certificate of the CA that issues the nodes' certificates.
+cluster.advertise: The `host:port` that other nodes connect to. Defaults to `cluster.bind`.
+cluster.initial_members[].node_id: The ID of a founding node. The list is the same on all founding nodes, never changes, and is empty on a node that joins later.
+cluster.initial_members[].cluster_address: The `cluster.advertise` address of that founding node.
+cluster.initial_members[].api_address: The `api.advertise` address of that founding node.
+cluster_name: The name of the cluster; the same on all nodes.
+metrics.bind: The `host:port` of `/metrics` and `/healthz`, served over HTTPS with the client port's certificate.
+seal.quorum_loss_grace: How long the node may be without quorum contact before it [seals itself](../operations/automatic-sealing.md); 1s to 24h.
+seal.on_quorum_return: How the node is unsealed after a quorum loss or a restart. `manual` needs key shares, `peers` asks an unsealed node, and `auto` uses a seal provider.
+seal.seal_on_quorum_loss: Whether the node seals itself when it loses the quorum.
+seal.share_with_peers: Whether the node, when unsealed, sends the root key to members that request it. Defaults to true only if `seal.on_quorum_return` is `peers`.
+seal.providers.NAME(transit).token_file: For the [seal provider](../operations/auto-unseal.md) NAME with `type` set to `transit`, a file whose first line is the token.
+seal.providers.NAME(transit).ca_file: The CA of the transit server. Defaults to the system's CAs.
+seal.providers.NAME(transit).address: The address to which the token may be sent, regardless of the provider's replicated parameters.
+seal.providers.NAME(awskms).profile: The profile in AWS's shared configuration files. Credentials come from AWS's default chain.
+seal.providers.NAME(azurekeyvault).tenant_id: The tenant of the Azure application.
+seal.providers.NAME(azurekeyvault).client_id: The ID of the Azure application. Without it, Azure's default credential chain is used.
+seal.providers.NAME(azurekeyvault).secret_file: A file whose first line is the application's client secret.
+seal.providers.NAME(azurekeyvault).authority: The login authority, if it is not Microsoft's.
+seal.providers.NAME(azurekeyvault).ca_file: The CA to trust for Azure. Defaults to the system's CAs.
+seal.providers.NAME(gcpckms).credentials_file: The key file of a service account. Without it, Google's default credential chain is used.
+seal.providers.NAME(pkcs11).module: The path of the vendor's PKCS#11 library.
+seal.providers.NAME(pkcs11).pin_file: A file whose first line is the PIN. Set either this or `pin_env`.
+seal.providers.NAME(pkcs11).pin_env: The name of an environment variable that holds the PIN.
+seal.providers.NAME(age).identity_file: An identity file written by `age-keygen`.
+seal.provider_keys: The parameters of seal providers that the leader adds automatically, by provider name.
+seal.provider_check_interval: The time between two health checks of a seal provider; 1s to 1h.
+raft.log_tail: Log entries retained, also in memory, for lagging members; 100 to 1,000,000. A member that is further behind receives a snapshot.
+raft.election_timeout: How long a connected leader may be silent; 0.3s to 10s. Defaults to 2s, or a third of `seal.quorum_loss_grace` if that is less.
+raft.leader_lease: Whether the leader serves reads under a lease instead of contacting a quorum each time. Disable it if a hypervisor pauses machines.
+memory_lock: Whether to [lock memory](../operations/memory.md) against swapping. With `on`, the node does not start if it cannot.
+disk_reserve: The free disk space below which writes are rejected. `auto`, a size such as `1GiB`, or 0 for no reserve.
+snapshots.target: The destination of [scheduled snapshots](../operations/backup.md), a directory or `s3://bucket/prefix`.
+snapshots.interval: The time between scheduled snapshots; 10s to 366d.
+snapshots.keep: How many snapshots to retain; 1 to 100,000.
+snapshots.keep_for: The age after which snapshots are deleted. The newest snapshot is always retained.
+snapshots.s3.endpoint: The URL of an S3-compatible store. Defaults to AWS.
+snapshots.s3.region: The region of the bucket.
+snapshots.s3.path_style: Whether the bucket name is in the URL path instead of the host name.
+snapshots.s3.ca_file: The CA of the S3 store. Defaults to the system's CAs.
+log.level: The lowest level that is logged to stderr.
+log.format: The format of log lines.
+chaos.throwaway: Marks a disposable test cluster, whose processes the same user may inspect. It cannot be changed for an existing data directory.
+leases.revocations_per_s: The most lease revocations that the leader starts per second; 1 to 100,000.
+max_lease_ttl: The maximum TTL of tokens and leases whose mount sets none; 1m to 87600h. The leader's value applies.
+plugins: Up to 64 [plugins](../operations/plugins.md) to load, each as `module:attribute`.
+hsm.module: The path of the PKCS#11 library for [HSM keys](../operations/hsm.md).
+hsm.pin_file: A file whose first line is the PIN. Set either this or `hsm.pin_env`.
+hsm.pin_env: The name of an environment variable that holds the PIN.
+hsm.token: The label of the PKCS#11 token; the same on all nodes.
+azure.secrets: The KV mount that holds the secrets of the [Azure Key Vault API](azure-key-vault.md).
+azure.keys: The transit mount that holds Azure keys.
+azure.certificates: The PKI mount that holds Azure certificates.
+azure.approle: The AppRole mount that verifies Azure client secrets.
+azure.jwt: The JWT mount that verifies Azure client assertions.
+azure.domain: A DNS domain whose subdomains select namespaces. Other host names select the root namespace.
+aws.secrets: The KV mount that holds the secrets of the [AWS Secrets Manager API](aws-secrets-manager.md).
+aws.keys: The transit mount whose keys `KmsKeyId` names.
+aws.region: The region in ARNs; the same on all nodes.
+aws.account: The account ID in ARNs, as a quoted string of 12 digits; the same on all nodes.
