@@ -65,7 +65,7 @@ INCIDENTS = {
             minutes=15,
             runbook=(
                 "docs/operations/automatic-sealing.md",
-                "docs/operations/start.md#unseal-every-node-with-one-ceremony",
+                "docs/operations/start.md#unseal-the-cluster",
             ),
             alert="The shop cannot read its secrets since a network outage. The network is back; the shop is not.",
             inject=all_seal,

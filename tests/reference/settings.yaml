@@ -70,3 +70,5 @@ aws.secrets: The KV mount that holds the secrets of the [AWS Secrets Manager API
 aws.keys: The transit mount whose keys `KmsKeyId` names.
 aws.region: The region in ARNs; the same on all nodes.
 aws.account: The account ID in ARNs, as a quoted string of 12 digits; the same on all nodes.
+outbound_proxy.url: The [HTTP proxy](../operations/configure.md#outbound-proxy) for requests to external services, as `http://HOST:PORT`.
+outbound_proxy.no_proxy: Domains (with their subdomains), IP addresses and CIDR networks that are contacted directly.

@@ -7,6 +7,7 @@ from functools import cache
 from pathlib import Path
 
 import click
+import pytest
 from support.checkout import tracked
 
 from holdfast.client.cli.argv import Vocabulary, normalize
@@ -91,7 +92,9 @@ def parse(words: list[str]) -> None:
         command, context = below, below.make_context(name, arguments, parent=context)
 
 
-def test_every_command_in_the_documents_can_be_typed() -> None:
+def test_every_command_in_the_documents_can_be_typed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for variable in ("HOME", "XDG_CONFIG_HOME", "ZDOTDIR"):  # parsing -autocomplete-install writes to these
+        monkeypatch.setenv(variable, str(tmp_path))
     wrong, tried = [], 0
     for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         for words, whole in command_lines(page):
