@@ -8,9 +8,11 @@ import itertools
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
+from holdfast.common.aws_signing import sign_with_token
 from holdfast.proto.v1 import kv_pb2
 
 KIB = 1024
@@ -57,8 +59,22 @@ def _secrets() -> Mapping[str, bytes]:
         "numbers": array(itertools.chain([b"1.10", b'"\\ud83d\\ude00"'], itertools.repeat(b"0"))),
         "spelled numbers": array(itertools.chain([b"1e+16"], itertools.repeat(b"1e1"))),
         "nested arrays": array(itertools.repeat(b"[" * 90 + b"]" * 90)),
+        "empty arrays": array(itertools.chain([b"1e-07"], itertools.repeat(b"[]"))),
+        "long integers": array(itertools.repeat(b"9" * 4300)),
         "names": _fill(b'{"data":{', (b'"%x":0' % number for number in itertools.count()), b"}}", MIB),
     }
+
+
+def _untag(name: str, session_token: str, *, valid: bool) -> ExpensiveRequest:
+    """Return an AWS request with 250,000 tag keys. A session token is its own signing secret."""
+    keys = [f"{number:x}" for number in range(250_000)]
+    body = json.dumps({"SecretId": "a", "TagKeys": keys}, separators=(",", ":")).encode()
+    headers: dict[str, str] = {}
+
+    def sign() -> None:  # before each round, because a signature expires
+        headers.update(sign_with_token("UntagResource", body, session_token, datetime.now(UTC)))
+
+    return ExpensiveRequest(name, "POST", "/", body, session_token if valid else "", headers, sign)
 
 
 def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
@@ -78,6 +94,7 @@ def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
     yield ExpensiveRequest("Azure: login form of 256 KiB", "POST", "/adfs/oauth2/token", percent_signs, headers=_FORM)
     yield ExpensiveRequest("Azure: 1 MiB of numbers", "PUT", "/secrets/a?api-version=7.6", numbers, headers=azure)
     yield ExpensiveRequest("AWS: 2 MiB, unsigned", "POST", "/", numbers * 2, headers=aws)
+    yield _untag("AWS: 250,000 tag keys, invented token", "invented", valid=False)
     put = kv_pb2.PutRequest(path="stalls", data=numbers).SerializeToString()
     batch = kv_pb2.BatchGetRequest(requests=[kv_pb2.GetRequest()]).SerializeToString()
     watch = kv_pb2.WatchRequest(paths=[""]).SerializeToString()
@@ -104,6 +121,12 @@ def authenticated_requests(
     write("sys/mounts/unversioned", {"type": "kv"})
     write("unversioned/stalls", _secrets()["spelled numbers"])
     yield ExpensiveRequest("Vault: read 1 MiB of spelled numbers, kv 1", "GET", "/v1/unversioned/stalls", b"", token)
+    arrays, cubbyhole, wrap = _secrets()["empty arrays"], "/v1/cubbyhole/stalls", {"X-Vault-Wrap-TTL": "60"}
+    write(cubbyhole.removeprefix("/v1/"), arrays)
+    yield ExpensiveRequest("Vault: read 1 MiB of empty arrays, cubbyhole", "GET", cubbyhole, b"", token)
+    yield ExpensiveRequest("Vault: wrapped read of 1 MiB of empty arrays", "GET", cubbyhole, b"", token, wrap)
+    yield ExpensiveRequest("Vault: wrap 1 MiB of empty arrays", "POST", "/v1/sys/wrapping/wrap", arrays, token, wrap)
+    yield _untag("AWS: 250,000 tag keys", token, valid=True)
     store = partial(write, _SECRET.removeprefix("/v1/"), _secrets()["nested arrays"])
     patch = b'{"data":{"b":1}}'
     yield ExpensiveRequest("Vault: patch 1 MiB of nested arrays", "PATCH", _SECRET, patch, token, prepare=store)

@@ -6,7 +6,8 @@ NaN, numbers beyond a double, lone surrogates, integers of over 4,300 digits (Py
 name or a value: both may be secret.
 
 Every function takes time linear in the size of its input. The common cases run in C; the rest makes one Python call for
-each value.
+each value. A call into C holds the GIL until it returns, so a thread that has called `share_gil` handles the largest
+inputs in Python, which is slower and lets other threads run.
 """
 
 from __future__ import annotations
@@ -14,9 +15,11 @@ from __future__ import annotations
 import itertools
 import json
 import json.encoder
+import json.scanner
 import math
 import operator
 import re
+import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Self
 
@@ -31,14 +34,34 @@ DEPTH_MAX = 100
 MANY_VALUES = 4096
 """Up to this many values take a few milliseconds at most. A node handles more in a worker thread."""
 
+VERY_MANY_VALUES = 65_536
+"""Up to this many values take a few megabytes, and one call into C handles them in about 15 ms."""
+
+_SCALARS_PER_C_CALL = 64
+"""Few, because the longest integer takes 0.3 ms."""
+
 _INTEGER_LIMIT = 10**4300
+_LONG_INTEGER = 10**255
+"""From here on it matters that converting between an integer and its digits takes quadratic time."""
+
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 _SURROGATE_ESCAPE = re.compile(rb"\\u[dD]")
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 _NO_BRACKETS = bytes(byte for byte in range(256) if byte not in b'[]{}"')
-_NO_COMMAS = bytes(byte for byte in range(256) if byte not in b',"')
 _DIGITS_TO_ZERO = bytes.maketrans(b"123456789", b"000000000")
 _CONTAINERS = frozenset({dict, list, tuple})
+
+
+class _ThreadState(threading.local):
+    shares_gil = False
+
+
+_THREAD = _ThreadState()
+
+
+def share_gil() -> None:
+    """Make the calling thread avoid long calls into C from now on."""
+    _THREAD.shares_gil = True
 
 
 def encode(value: object, *, field: str, bytes_max: int = DATA_BYTES_MAX, depth_max: int = DEPTH_MAX) -> bytes:
@@ -69,7 +92,7 @@ def parse_object(data: bytes, *, field: str = "data", empty_ok: bool = False) ->
     if data.count(b"[") + data.count(b"{") > DEPTH_MAX and _depth(data) > DEPTH_MAX:
         raise InvalidArgument(f"{field} is nested more than {DEPTH_MAX} levels deep", field=field)
     try:
-        value = _STRICT.decode(data.decode("utf-8"))
+        value = _decoder_for(data, _STRICT).decode(data.decode("utf-8"))
         if _SURROGATE_ESCAPE.search(data):
             dumps(value).encode()
     except _Refused as error:
@@ -108,19 +131,45 @@ class SpelledFloat(float):
 
 
 def number(text: str) -> float:
-    """A number with a fraction or an exponent: a plain float where that is written the same."""
+    """Parse a number with a fraction or an exponent: as a plain float only if every encoder spells that the same."""
     value = float(text)
-    return value if repr(value) == text else SpelledFloat(text)
+    return value if "e" not in text and repr(value) == text else SpelledFloat(text)
 
 
 _DECODER = json.JSONDecoder(parse_float=number)
 """Created once: `json.loads` with options creates a decoder for each call."""
 
 
+def _decoder_for(data: bytes, decoder: json.JSONDecoder) -> json.JSONDecoder:
+    """Return the decoder, or an equivalent one in Python if this thread must not hold the GIL for that long."""
+    if not _THREAD.shares_gil or estimate_values(data) <= VERY_MANY_VALUES:
+        return decoder
+    in_python: Any = json.JSONDecoder(
+        object_pairs_hook=decoder.object_pairs_hook,
+        parse_constant=decoder.parse_constant,
+        parse_float=_ascii_only(decoder.parse_float),
+        parse_int=_ascii_only(int),
+    )
+    in_python.scan_once = json.scanner.py_make_scanner(in_python)  # type: ignore[attr-defined]
+    result: json.JSONDecoder = in_python
+    return result
+
+
+def _ascii_only(parse: Callable[[str], Any]) -> Callable[[str], Any]:
+    """Wrap a parser of numbers. The scanner in Python also matches the digits of other scripts, which JSON forbids."""
+
+    def parse_ascii(text: str) -> Any:
+        if not text.isascii():
+            raise _Refused("a number has a digit that is not ASCII")
+        return parse(text)
+
+    return parse_ascii
+
+
 def _fast_encoder() -> tuple[Callable[[object], bytes], frozenset[type]]:
     """An encoder in C, and the scalar types that it writes as `_Form` does. It raises ValueError for a lone surrogate,
     for an integer of over 4,300 digits and for a spelled number beyond the range of a double."""
-    scalars = frozenset[type]({str, int, bool, type(None)})
+    scalars = frozenset[type]({str, bool, type(None)})
     try:
         import msgspec  # which nodes have, and the machines of applications need not
     except ImportError:
@@ -150,9 +199,10 @@ def _encode_fast(value: object, depth_max: int) -> bytes | None:
 
 def loads(text: str | bytes, **kwargs: Any) -> Any:
     """As `json.loads`, of UTF-8."""
+    decoder = _DECODER
     if isinstance(text, bytes):
-        text = text.decode(errors="surrogatepass")
-    return json.loads(text, parse_float=number, **kwargs) if kwargs else _DECODER.decode(text)
+        decoder, text = _decoder_for(text, decoder), text.decode(errors="surrogatepass")
+    return json.loads(text, parse_float=number, **kwargs) if kwargs else decoder.decode(text)
 
 
 def dumps(value: object, *, indent: int | None = None, spaced: bool = False) -> str:
@@ -169,8 +219,8 @@ _ENVELOPE_DEPTH = 8
 
 
 def _fits_fast_encoder(value: object, depth_max: int) -> bool:
-    """Whether a value has only exact JSON types, string names, at most `depth_max` levels, and no float that `repr`
-    writes with an exponent (encoders spell those differently).
+    """Whether a value has only exact JSON types, string names, at most `depth_max` levels, no long integer, and no
+    float that `repr` writes with an exponent (encoders spell those differently).
 
     It runs for everything that is stored or returned, so it makes no call for a scalar."""
     members: Iterable[object]
@@ -186,7 +236,10 @@ def _fits_fast_encoder(value: object, depth_max: int) -> bool:
     for member in members:
         if type(member) in _FAST_SCALARS:
             continue
-        if type(member) is float:
+        if type(member) is int:
+            if abs(member) >= _LONG_INTEGER:
+                return False
+        elif type(member) is float:
             if member and not 1e-4 <= abs(member) < 1e16:
                 return False
         elif depth_max <= 1 or not _fits_fast_encoder(member, depth_max - 1):
@@ -214,6 +267,59 @@ def exceeds(value: object, *, values_max: int, name_chars_max: float = math.inf)
                 below += item
         level = below
     return name_chars_max < 0
+
+
+def is_expensive_value(value: object, values_max: int = MANY_VALUES) -> bool:
+    """Return whether encoding a value costs more than `values_max` small values do. Long integers count as many."""
+    level = [value]
+    while level:
+        below: list[object] = []
+        for item in level:
+            if type(item) is str:
+                continue
+            if type(item) is int:
+                values_max -= item.bit_length() ** 2 >> 18
+            elif isinstance(item, dict | list | tuple):
+                values_max -= len(item)
+                if values_max > 0:
+                    below += item.values() if isinstance(item, dict) else item
+            if values_max <= 0:
+                return True
+        level = below
+    return False
+
+
+def canonical(value: object) -> str:
+    """Return the same ASCII text for equal values: JSON with sorted names and without spaces. It is only hashed, so
+    numbers lose their spelling."""
+    if _THREAD.shares_gil and is_expensive_value(value, VERY_MANY_VALUES):
+        return _canonical_in_pieces(value)
+    return _CANONICAL.encode(value)
+
+
+_CANONICAL = json.JSONEncoder(sort_keys=True, separators=(",", ":"), check_circular=False)
+
+
+def _canonical_in_pieces(value: Any) -> str:
+    kind = type(value)
+    if kind is int:
+        return repr(value)
+    if kind is dict and all(type(name) is str for name in value):
+        encode_name = json.encoder.encode_basestring_ascii
+        members = [f"{encode_name(name)}:{_canonical_in_pieces(value[name])}" for name in sorted(value)]
+        return f"{{{','.join(members)}}}"
+    if kind is not list:
+        return _CANONICAL.encode(value)
+    if len(value) <= 1:
+        return f"[{_canonical_in_pieces(value[0])}]" if value else "[]"
+    pieces: list[str] = []
+    for start in range(0, len(value), _SCALARS_PER_C_CALL):
+        items = value[start : start + _SCALARS_PER_C_CALL]
+        if _CONTAINERS.isdisjoint(map(type, items)):
+            pieces.append(_CANONICAL.encode(items)[1:-1])
+        else:
+            pieces += map(_canonical_in_pieces, items)
+    return f"[{','.join(pieces)}]"
 
 
 def _write_float(value: float) -> str:
@@ -300,7 +406,7 @@ def _check_scalar(value: object, field: str) -> None:
         raise InvalidArgument("the data has a value that JSON has no form for: send a string", field=field)
 
 
-class _Refused(Exception):
+class _Refused(ValueError):
     """Valid JSON that would not survive a round trip."""
 
 
@@ -315,7 +421,7 @@ def _double(text: str) -> float:
     value = float(text)
     if not math.isfinite(value):
         raise _Refused("a number is beyond the range of a double")
-    return value if repr(value) == text else SpelledFloat(text)
+    return value if "e" not in text and repr(value) == text else SpelledFloat(text)
 
 
 def _no_constant(name: str) -> Any:
@@ -328,15 +434,23 @@ _STRICT = json.JSONDecoder(object_pairs_hook=_members, parse_float=_double, pars
 def is_expensive(data: bytes) -> bool:
     """Whether parsing a text may cost more than MANY_VALUES values do. An estimate that errs towards yes: it counts
     commas and opening brackets, in strings too, and long runs of digits, whose conversion is quadratic."""
+    return len(data) > MANY_VALUES and estimate_values(data) > MANY_VALUES
+
+
+def estimate_values(data: bytes) -> int:
+    """Return the estimate that `is_expensive` compares with its limit."""
+    long_digits = 256 * data.translate(_DIGITS_TO_ZERO).count(b"0" * 256)
+    return sum(map(data.count, b",[{")) + long_digits // 4
+
+
+def has_many_values(data: bytes) -> bool:
+    """As `is_expensive`, but the contents of strings do not count."""
     if len(data) <= MANY_VALUES:
         return False
-    long_digits = 256 * data.translate(_DIGITS_TO_ZERO).count(b"0" * 256)
-    return sum(map(data.count, b",[{")) + long_digits // 4 > MANY_VALUES
-
-
-def count_commas(data: bytes) -> int:
-    """The number of commas outside strings: a lower bound of the number of values, without parsing them."""
-    return len(_outside_strings(data, _NO_COMMAS))
+    unescaped = _drop_escapes(data)
+    if unescaped.count(b'"') > 4 * MANY_VALUES:  # a value and its name have four at most
+        return True
+    return is_expensive(b"".join(unescaped.split(b'"')[::2]))
 
 
 def _depth(data: bytes) -> int:
@@ -346,5 +460,9 @@ def _depth(data: bytes) -> int:
 
 def _outside_strings(data: bytes, delete: bytes) -> bytes:
     """What is outside the strings of a JSON text. delete: bytes to leave out; not the quote."""
-    unescaped = data.replace(b"\\\\", b"").replace(b'\\"', b"")
-    return b"".join(unescaped.translate(None, delete=delete).replace(b'""', b"").split(b'"')[::2])
+    return b"".join(_drop_escapes(data).translate(None, delete=delete).replace(b'""', b"").split(b'"')[::2])
+
+
+def _drop_escapes(data: bytes) -> bytes:
+    """Remove escaped backslashes and quotes, so that each remaining quote begins or ends a string."""
+    return data.replace(b"\\\\", b"").replace(b'\\"', b"")

@@ -20,6 +20,7 @@ import msgspec
 from holdfast.cluster.alarms import Alarms
 from holdfast.cluster.raft.consensus import Consensus, Role
 from holdfast.cluster.runtime import Runtime
+from holdfast.common import json_worker
 from holdfast.core import audit, tokens
 from holdfast.core.audit import AuditSource, AuditTrail
 from holdfast.core.background.worker_pool import KNOWN_WAITING_MAX, OUTSIDE_MAX, STRANGERS_NICE, WorkerPool
@@ -218,7 +219,6 @@ class Core:
         self._lease_quotas = lease_quotas
         self._in_flight = 0
         self._alarms = Alarms()
-        self._data_worker = WorkerPool(running_max=1, waiting_max=KNOWN_WAITING_MAX)
 
     async def handle(self, request: Request) -> Response:
         """Serve a request, within its timeout plus the deadline of the audit devices.
@@ -476,7 +476,8 @@ class Core:
             except HoldfastError as error:
                 batch.record(index, call.trail, call.trail.lines_of_outcome(error=error))
                 raise
-            batch.record(index, call.trail, call.trail.lines_of_outcome(response=response))
+            audited = await call.trail.prehash(response)
+            batch.record(index, call.trail, call.trail.lines_of_outcome(response=audited))
             return as_lenient(call, response)
         except Fatal:
             raise
@@ -612,7 +613,7 @@ class Core:
     async def _prepare(self, request: Request) -> Request:
         """Check and encode data with many values in a thread, so that `_accept` and later steps need not."""
         deadline = idempotency.start_deadline(request.request_id, request.timeout_s)
-        request = await self._data_worker.run(request_data.prepare, request)
+        request = await json_worker.run(request_data.prepare, request)
         return msgspec.structs.replace(request, timeout_s=deadline.remaining_s())
 
     def _accept(self, request: Request, deadline: Deadline | None = None) -> Call:

@@ -258,6 +258,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     mount_type: the type of the serving mount, which Vault clients expect. Set for lenient requests.
     derived: a cache, supplied by an engine that will return the same response again. The core and the gateways store
         derived values in it, such as audit hashes, but never the data.
+    stored_data: replaces `data` if that is a stored object with many values. Only with `HandlerContext.as_stored`.
     stored: the field of `data` that is a `StoredJson`, if the response is cacheable.
     status: the HTTP status of a response that reports failures, such as a batch; 0 for a normal response.
     act: an external side effect to run before responding. The operation must declare `writes`.
@@ -279,6 +280,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     raw: RawBody | None = None
     mount_type: str = ""
     derived: dict[Any, Any] | None = None
+    stored_data: StoredJson | None = None
     stored: StoredMember | None = None
     status: int = 0
     act: Act | None = None

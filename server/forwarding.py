@@ -11,8 +11,8 @@ from functools import partial
 import msgspec
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
-from holdfast.common.json_codec import MANY_VALUES, dumps, exceeds, is_expensive, loads
-from holdfast.core.background.worker_pool import KNOWN_WAITING_MAX, WorkerPool
+from holdfast.common import json_worker
+from holdfast.common.json_codec import dumps, is_expensive_value, loads
 from holdfast.core.pipeline import response_codec
 from holdfast.core.request import Consistency, Operation, Request, RequestId, Response
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Unimplemented
@@ -80,18 +80,12 @@ def decode_response(payload: bytes) -> Response:
         raise OutcomeUnknown("cannot decode a forwarded response; check that all nodes run the same version") from None
 
 
-def _json_worker() -> WorkerPool:
-    """A thread for requests with many values, which would block the event loop."""
-    return WorkerPool(running_max=1, waiting_max=KNOWN_WAITING_MAX)
-
-
 class PeerForwarder:
     """Core's way to the leader."""
 
     def __init__(self, calls: PeerCalls, metrics: Metrics) -> None:
         self._calls = calls
         self._metrics = metrics
-        self._worker = _json_worker()
 
     async def forward(self, leader_id: str, request: Request, *, action: bool = False) -> Response:
         """Have the leader handle a request. Raises what it raised, Unavailable or OutcomeUnknown."""
@@ -107,9 +101,9 @@ class PeerForwarder:
             self._metrics.forward_done(outcome)
 
     async def _request(self, leader_id: str, request: Request, name: str = CORE_REQUEST) -> Response:
-        many_values = exceeds(request.data, values_max=MANY_VALUES)
-        payload = await self._worker.run(encode_request, request) if many_values else encode_request(request)
-        return decode_response(await self._call(leader_id, name, payload, request.timeout_s))
+        payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
+        reply = await self._call(leader_id, name, payload, request.timeout_s)
+        return await json_worker.parse(reply, decode_response, reply)
 
     async def _act(self, leader_id: str, request: Request) -> Response:
         try:
@@ -145,11 +139,10 @@ def serve_forwarded(
     calls: PeerCalls, handle: Callable[[Request], Awaitable[Response]], on_fatal: Callable[[Fatal], None]
 ) -> None:
     """Answer the requests that other members forward here."""
-    worker = _json_worker()
 
     async def answer(caller: str, payload: bytes) -> bytes:
         decode = partial(decode_request, payload, forwarded_by=caller)
-        return response_codec.encode(await handle(await worker.run(decode) if is_expensive(payload) else decode()))
+        return await response_codec.encode_async(await handle(await json_worker.parse(payload, decode)))
 
     for name in (CORE_REQUEST, CORE_ACTION):
         serve_member(calls, name, answer, on_fatal)

@@ -4,6 +4,7 @@ stopping, and why, is in DESIGN.md."""
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -13,7 +14,7 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.gateways.asgi import App
-from holdfast.gateways.aws.gateway import AwsGateway
+from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S
 from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
@@ -125,9 +126,10 @@ class Node(Parts):
 
     def _shed_load(self, gateways: App) -> App:
         inspector, clock = self._core.inspector, self._runtime.monotonic
+        signing_token = partial(token_of_access_key, self._core.signer, self._runtime.now)
         return LoadShedder(
             gateways,
-            Credentials(knows_token=inspector.knows_token, knows_access_key=inspector.knows_access_key, clock=clock),
+            Credentials(knows_token=inspector.knows_token, signing_token=signing_token, clock=clock),
             overdue=self._raft.overdue,
             has_room=lambda: self._interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
             on_request=self._loop_lag.note_request,

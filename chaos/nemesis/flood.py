@@ -18,6 +18,7 @@ from holdfast.chaos.history import NEMESIS
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
+from holdfast.common.aws_signing import sign_with_token
 from holdfast.common.tls import client_context
 from holdfast.proto.v1 import logical_pb2
 
@@ -104,6 +105,7 @@ def expensive_requests(now: datetime) -> dict[str, HttpRequest | GrpcRequest]:
         "Authorization": f"AWS4-HMAC-SHA256 Credential={'A' * 20}/{now:%Y%m%d}/us-east-1/secretsmanager/aws4_request, "
         f"SignedHeaders=host;x-amz-date;x-amz-target, Signature={'0' * 64}",
     }
+    tag_keys = b'{"SecretId":"a","TagKeys":[%b]}' % b",".join(b'"%x"' % number for number in range(250_000))
     azure = {"Authorization": "Bearer hfs.invalid", "Content-Type": "application/json"}
     execute = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_WRITE, path="secret/data/x", data=numbers)
     login = f"/v1/auth/{LOGIN_MOUNT}/login/user-{{}}"  # a new name each time, so that no lockout applies
@@ -122,6 +124,9 @@ def expensive_requests(now: datetime) -> dict[str, HttpRequest | GrpcRequest]:
         "vault: password login": HttpRequest("POST", login, b'{"password":"wrong"}'),
         "vault: form": HttpRequest("POST", "/v1/secret/data/x", b"a=" + b"%41" * 345_000, form),
         "aws: invalid signature": HttpRequest("POST", "/", numbers, aws),
+        "aws: tag keys, invented session token": HttpRequest(
+            "POST", "/", tag_keys, sign_with_token("UntagResource", tag_keys, "invented", now)
+        ),
         "azure: login form": HttpRequest("POST", "/adfs/oauth2/token", b"a=" + b"%" * 2_000_000, form),
         "azure: JSON numbers, invalid token": HttpRequest("PUT", "/secrets/x?api-version=7.4", numbers, azure),
         "grpc: JSON numbers": GrpcRequest("LogicalService/Execute", execute.SerializeToString()),

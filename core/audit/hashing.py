@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
@@ -63,7 +62,7 @@ class Hasher:
         one hash, of its JSON with sorted members and without spaces."""
         if detail.covers(value):
             return self._scrub(value)
-        return self.hash(json.dumps(value, sort_keys=True, separators=(",", ":"), check_circular=False))
+        return self.hash(json_codec.canonical(value))
 
     def _scrub(self, value: Any) -> Any:
         if isinstance(value, str):

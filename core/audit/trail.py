@@ -10,10 +10,11 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 from cryptography import x509
 
-from holdfast.common.json_codec import count_commas, dumps, loads
+from holdfast.common import json_worker
+from holdfast.common.json_codec import dumps, has_many_values, is_expensive_value, loads
 from holdfast.core.audit.broker import AuditBroker, AuditSource
 from holdfast.core.audit.entries import Asker, AuditEntry, Hashed, asker
-from holdfast.core.audit.hashing import AUTHENTICATED, KEY_PATH, UNAUTHENTICATED, Hasher
+from holdfast.core.audit.hashing import KEY_PATH, UNAUTHENTICATED, Hasher
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.namespaces import Place
 from holdfast.core.pipeline.request_data import canonical_json, is_prepared
@@ -154,11 +155,21 @@ class AuditTrail:
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:
         """Record, before the reply, what came of it, and wait for the decision, if nobody has. Raises AuditFailed."""
+        if response is not None:
+            response = await self.prehash(response)
         begun = self.begin_outcome(response=response, error=error)
         deciding, self._deciding = self._deciding, None
         for entries in (deciding, begun):
             if entries is not None:
                 await self.recorded(entries)
+
+    async def prehash(self, response: Response) -> Response:
+        """Return the response to record: see `prehash` in this module."""
+        try:
+            return await prehash(self._hasher, response, self.clear_keys[1])
+        except asyncio.CancelledError:
+            self.abandoned()
+            raise
 
     def begin_outcome(
         self, *, response: Response | None = None, error: HoldfastError | None = None
@@ -257,6 +268,19 @@ class AuditTrail:
         return found if made is not None else self._askers.setdefault(self.identity_policies, found)
 
 
+class _Prehashed(dict[str, Any]):
+    """Replaces the data of a response that is only used for its audit entry. "hashed" has what the entry shows."""
+
+
+async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str]) -> Response:
+    """Return a response that gives the same audit entry without blocking the event loop. Data with many values is
+    hashed here, in the JSON thread."""
+    if hasher is None or response.stored is not None or not is_expensive_value(response.data):
+        return response
+    hashed_data = await json_worker.run(_scrubbed, hasher, response.data, clear)
+    return msgspec.structs.replace(response, data=_Prehashed(hashed=hashed_data), derived=None)
+
+
 def members_of(hasher: Hasher, response: Response, clear: Sequence[str]) -> dict[str, Any]:
     """The members of an entry that describe an answer."""
     return {
@@ -271,6 +295,8 @@ def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
     """What an answer holds, as an entry shows it; `Hashed` where that is kept for the next answer like it."""
     if response.raw is not None:
         return {"raw": hasher.hash(response.raw.body.decode("latin-1"))}
+    if response.stored_data is not None:
+        return hasher.hash(response.stored_data.text.decode())
     if (derived := response.derived) is not None and not clear and response.auth is None:
         if (known := derived.get(hasher)) is None:
             known = _scrubbed(hasher, response.data, clear)
@@ -284,6 +310,8 @@ def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
 def _scrubbed(hasher: Hasher, data: dict[str, Any] | None, clear: Sequence[str]) -> Any:
     if not data:
         return data
+    if type(data) is _Prehashed:
+        return data["hashed"]
     if any(type(value) is StoredJson for value in data.values()):
         data = {name: _load_stored(value) if type(value) is StoredJson else value for name, value in data.items()}
     scrubbed = hasher.scrub(data)
@@ -294,8 +322,7 @@ def _scrubbed(hasher: Hasher, data: dict[str, Any] | None, clear: Sequence[str])
 
 def _load_stored(stored: StoredJson) -> Any:
     """Stored data as an object; as its text, for one hash, if it has more values than an entry shows."""
-    text, limit = stored.text, AUTHENTICATED.values_max
-    return text.decode() if len(text) > limit and count_commas(text) > limit else loads(text)
+    return stored.text.decode() if has_many_values(stored.text) else loads(stored.text)
 
 
 def _scrub_unauthenticated(hasher: Hasher, data: dict[str, Any], clear: Sequence[str]) -> Any:

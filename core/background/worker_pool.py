@@ -74,7 +74,7 @@ class WorkerPool:
         except asyncio.CancelledError:
             if turn.done() and not turn.cancelled():
                 self._done()  # the turn came together with the end of the wait
-            else:
+            elif turn in self._waiting:  # `_done` drops a cancelled turn that it reaches first
                 self._waiting.remove(turn)
             raise
 

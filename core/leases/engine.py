@@ -27,7 +27,6 @@ from holdfast.core.plugin import (
     Engine,
     Field,
     HandlerContext,
-    Integer,
     NewLease,
     Operation,
     OperationSpec,
@@ -36,7 +35,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.names import PAGING, paced, scan, select_page
+from holdfast.core.plugin.names import PAGING, Limit, paced, scan, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
@@ -59,7 +58,7 @@ _LATER: Mapping[str, Field] = {
 _TYPE: Mapping[str, Field] = {
     "type": Text(help="Which leases: irrevocable, or all.", choices=("irrevocable", "all")),
     "include_child_namespaces": Boolean(help="Those of the namespaces below, too."),
-    "limit": Integer(help="The maximum number of leases. Without it, the list is complete.", minimum=1, maximum=10_000),
+    "limit": Limit("The maximum number of leases to return. If omitted, 0 or negative, all are returned."),
 }
 
 

@@ -146,7 +146,7 @@ class Committer:
         self._gate()
         # An answer that waits for something outside is recorded when that is done, and an action is done once.
         later = call.intent is not None or response.granted
-        record = None if recorder is None or later else recorder.record(response)
+        record = None if recorder is None or later else await recorder.record(response)
         relied_on = txn.relied_on
         if relied_on is None:
             return None  # it changed while this was evaluated

@@ -111,9 +111,12 @@ class Recorder:
         self._barrier = barrier
         self._fingerprint = print_
 
-    def record(self, response: Response) -> RequestRecord:
-        """What the state machine is to remember."""
-        plain = msgspec.msgpack.encode(_Recorded(_FORMAT, self._fingerprint, response_codec.encode(response)))
+    async def record(self, response: Response) -> RequestRecord:
+        """Return the record that the state machine stores under the request id."""
+        return self._encrypt(await response_codec.encode_async(response))
+
+    def _encrypt(self, response: bytes) -> RequestRecord:
+        plain = msgspec.msgpack.encode(_Recorded(_FORMAT, self._fingerprint, response))
         return RequestRecord(key=self.key, response=self._barrier.encrypt(self._associated, plain))
 
     def fit(self, batch: Batch) -> Batch:
@@ -122,7 +125,7 @@ class Recorder:
             return batch
         if len(msgspec.msgpack.encode(batch)) <= MAX_BATCH_BYTES:
             return batch
-        return msgspec.structs.replace(batch, request=self.record(_NOT_RECORDED))
+        return msgspec.structs.replace(batch, request=self._encrypt(response_codec.encode(_NOT_RECORDED)))
 
     async def open(self, recorded: bytes) -> Response:
         """The answer given the first time.
@@ -141,7 +144,7 @@ class Recorder:
                 "the request id was used for another request: use an id for one request only", field="request_id"
             )
         try:
-            response = response_codec.decode(found.answer)
+            response = await response_codec.decode_async(found.answer)
         except response_codec.UnknownForm:
             raise Corruption(_DAMAGED) from None
         if response.warnings == _NOT_RECORDED.warnings:

@@ -10,7 +10,6 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.request import Operation, Request
-from holdfast.core.tokens.access_keys import signer_of
 from holdfast.proto.errors import HoldfastError
 
 
@@ -33,13 +32,6 @@ class Inspector:
         except HoldfastError:
             return False
         return True
-
-    async def knows_access_key(self, key_id: str) -> bool:
-        """Return whether an access key with this id exists."""
-        try:
-            return await signer_of(self._committer.transaction(), key_id) is not None
-        except HoldfastError:
-            return False
 
     async def route(self, request: Request) -> str:
         """Return a request's path in a form that may be logged, such as `kv:data/{path...}`; empty if unknown. It

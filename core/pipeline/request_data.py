@@ -5,8 +5,6 @@ Both take time for each value. For data with many values they are computed once,
 
 from __future__ import annotations
 
-import json
-
 import msgspec
 
 from holdfast.common import json_codec
@@ -17,12 +15,10 @@ _ENVELOPE_BYTES = 64 * 1024
 
 _ENVELOPE_DEPTH = 4
 
-_CANONICAL = json.JSONEncoder(sort_keys=True, separators=(",", ":"), check_circular=False)
-
 
 def has_many_values(request: Request) -> bool:
     """Whether a request should go through `prepare`."""
-    return json_codec.exceeds(request.data, values_max=json_codec.MANY_VALUES)
+    return json_codec.is_expensive_value(request.data)
 
 
 def prepare(request: Request) -> Request:
@@ -51,4 +47,4 @@ def canonical_json(request: Request) -> str:
     """The same text for equal data, whatever the order of its members."""
     if request.prepared is not None and is_prepared(request):
         return request.prepared.canonical_json
-    return _CANONICAL.encode(request.data)
+    return json_codec.canonical(request.data)

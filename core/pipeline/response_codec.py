@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.common import json_codec
+from holdfast.common import json_codec, json_worker
 from holdfast.core.request import RawBody, Response
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.redacted import Redacted
@@ -48,6 +48,7 @@ def encode(response: Response) -> bytes:
     """An answer, as callers see it; what asks the core for something must have been done by now."""
     assert response.lease is None, "a lease that was asked for is not registered"
     assert response.act is None, "what was to be done outside is not"
+    assert response.stored_data is None, "stored JSON is only returned to a gateway on this node"
     raw = response.raw
     return msgspec.msgpack.encode(
         _Answer(
@@ -77,6 +78,16 @@ def decode(encoded: bytes) -> Response:
         )
     except (*MALFORMED, ValueError):
         raise UnknownForm("no answer") from None
+
+
+async def encode_async(response: Response) -> bytes:
+    """Call `encode`, in the JSON thread if the response has many values."""
+    return await json_worker.run_if(json_codec.is_expensive_value(response.data), encode, response)
+
+
+async def decode_async(encoded: bytes) -> Response:
+    """Call `decode`, in the JSON thread if the response has many values."""
+    return await json_worker.parse(encoded, decode, encoded)
 
 
 def _raw(content_type: str, status: int, body: bytes, headers: tuple[tuple[str, str], ...]) -> RawBody:

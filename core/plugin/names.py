@@ -11,17 +11,17 @@ import heapq
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from holdfast.core.plugin.contract import HandlerContext, StorageView
-from holdfast.core.plugin.fields import Field, Integer
+from holdfast.core.plugin.fields import INTEGER_MAX, Field, Integer
 from holdfast.core.plugin.forms import After
 from holdfast.proto.errors import NotFound
 
 T = TypeVar("T")
 
 NAMES_MAX = 10_000
-"""The largest `limit`."""
+"""The largest page of a plug-in that declares LIST."""
 
 BATCH = 100
 """How many names are read, or processed, in one turn of the event loop."""
@@ -29,15 +29,34 @@ BATCH = 100
 _SORT_RUN = 5000
 """How many names are sorted in one turn of the event loop."""
 
+
+@dataclass(frozen=True, kw_only=True)
+class Limit(Integer):
+    """The `limit` of a list. 0 or less means the same as leaving it out.
+
+    ceiling: a larger limit is lowered to this."""
+
+    minimum: int = -INTEGER_MAX
+    ceiling: int = INTEGER_MAX
+
+    def read(self, value: Any, name: str) -> Any:
+        """Return a positive int, or the default."""
+        limit = super().read(value, name)
+        return min(limit, self.ceiling) if limit > 0 else self.default
+
+    def schema(self) -> dict[str, Any]:
+        return {"type": "integer"}
+
+
 PAGING: Mapping[str, Field] = {
     "after": After("The last key of the previous page."),
-    "limit": Integer("The maximum number of keys. Without it, the list is complete.", minimum=1, maximum=NAMES_MAX),
+    "limit": Limit("The maximum number of keys to return. If omitted, 0 or negative, all keys are returned."),
 }
 """The parameters of a LIST operation."""
 
 LIST: Mapping[str, Field] = {
     **PAGING,
-    "limit": Integer("The maximum number of keys.", minimum=1, maximum=NAMES_MAX, default=NAMES_MAX),
+    "limit": Limit("The maximum number of keys to return, up to 10,000.", ceiling=NAMES_MAX, default=NAMES_MAX),
 }
 """Deprecated: use PAGING. For released plug-ins, which rely on `limit` always being a number."""
 

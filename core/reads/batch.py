@@ -18,7 +18,7 @@ import msgspec
 
 from holdfast.core.audit.broker import AuditBroker
 from holdfast.core.audit.reads import ReadLines
-from holdfast.core.audit.trail import AuditTrail, Standing
+from holdfast.core.audit.trail import AuditTrail, Standing, prehash
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.contexts import view_of
@@ -107,8 +107,10 @@ class ReadsTogether:
                 cached, request, txn, data=cached.defaults, now=now, elsewhere=subrequest
             )
             response: Response | HoldfastError
+            audited = None
             try:
                 response = await route.spec.handler(context, view_of(txn, route))
+                audited = await prehash(cached.standing.hasher, response, cached.standing.clear_keys[1])
             except Fatal:
                 raise
             except HoldfastError as error:
@@ -120,7 +122,7 @@ class ReadsTogether:
             if txn.undisturbed:
                 if isinstance(response, Response):
                     admission.decision_cache.put_response(request, txn, token, cached, response, used)
-                self._set_response(index, cached.standing, response, route.mount_type)
+                self._set_response(index, cached.standing, response, route.mount_type, audited)
 
     def _token_key(self, token: str) -> Hashable:
         if self._token[0] != token:
@@ -128,9 +130,14 @@ class ReadsTogether:
         return self._token[1]
 
     def _set_response(
-        self, index: int, audit_context: Standing, response: Response | HoldfastError, mount_type: str
+        self,
+        index: int,
+        audit_context: Standing,
+        response: Response | HoldfastError,
+        mount_type: str,
+        audited: Response | None = None,
     ) -> None:
-        self._cache_hits.append((index, audit_context, self._time, response))
+        self._cache_hits.append((index, audit_context, self._time, audited or response))
         if self.requests[index].lenient and isinstance(response, Response):
             response = msgspec.structs.replace(response, mount_type=mount_type)
         self.responses[index] = response

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.helpers.json_data import encode_data, parse_data
+from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
 from holdfast.core.plugin.names import all_names
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -57,13 +57,13 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     record = await view.get(ctx.fields["path"])
     if record is None:
         raise NotFound("the token keeps nothing at this path")
-    return Response(data=await parse_data(ctx, record))
+    return await respond_with(ctx, record)
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
         raise InvalidArgument("there is nothing to keep: give at least one member", field="data")
-    view.put(ctx.fields["path"], await encode_data(ctx, dict(ctx.data)))
+    view.put(ctx.fields["path"], await encode_data(dict(ctx.data)))
     return Response()
 
 

@@ -68,7 +68,7 @@ async def _unwrap(ctx: HandlerContext, tree: StorageView) -> Response:
             " (sys/control-group/authorize)"
         )
     await store.use_up(txn, token)
-    return Response(resume=waiting) if kept.waiting else store.opened(kept)
+    return Response(resume=waiting) if kept.waiting else await store.opened(kept)
 
 
 async def _rewrap(ctx: HandlerContext, tree: StorageView) -> Response:

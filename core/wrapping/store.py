@@ -69,9 +69,8 @@ async def wrap(
         )
     named = response.auth.get("accessor") if response.auth else (response.data or {}).get("secret_id_accessor")
     accessor = str(named or "")
-    kept = Wrapped(
-        answer=response_codec.encode(response), path=path, created=now, ttl_s=ttl_s, wrapped_accessor=accessor
-    )
+    encoded = await response_codec.encode_async(response)
+    kept = Wrapped(answer=encoded, path=path, created=now, ttl_s=ttl_s, wrapped_accessor=accessor)
     return await keep(txn, kept, scope=scope, now=now, random_bytes=random_bytes)
 
 
@@ -98,10 +97,10 @@ async def use_up(txn: Transaction, token: Known) -> None:
     await revoke(txn.view(tokens_prefix(token.scope)), token)
 
 
-def opened(kept: Wrapped) -> Response:
+async def opened(kept: Wrapped) -> Response:
     """The answer as it was. Raises Corruption."""
     try:
-        return response_codec.decode(kept.answer)
+        return await response_codec.decode_async(kept.answer)
     except response_codec.UnknownForm:
         raise Corruption("a wrapped answer does not parse: restore this node from its peers") from None
 

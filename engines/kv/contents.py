@@ -85,7 +85,7 @@ async def content_of(ctx: HandlerContext) -> Content:
     if len(given) > 1:
         raise InvalidArgument(f"the request has {' and '.join(given)}: send one of them", field=given[1])
     if given == ["data"]:
-        return Content(Form.OBJECT, await encode_data(ctx, data["data"]))
+        return Content(Form.OBJECT, await encode_data(data["data"]))
     if given == ["binary"]:
         return Content(Form.BYTES, data["binary"])
     try:

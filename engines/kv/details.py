@@ -6,6 +6,7 @@ import base64
 from datetime import datetime
 from typing import Any
 
+from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.times import go_duration, rfc3339
 from holdfast.engines.kv import accesses
@@ -103,7 +104,8 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
         raise NotFound("this version is deleted or destroyed")
     if ctx.data["accessed"]:
         await accesses.note(view, secret, ctx.now)
-    held = (await read_content(ctx, view, secret, number)).as_text()
+    content = await read_content(ctx, view, secret, number)
+    held = await json_worker.parse(content.stored, content.as_text)
     data = {"text": held} if isinstance(held, str) else {"binary": base64.b64encode(held).decode()}
     return Response(data={**data, "metadata": version_details(secret, number), "secret": secret_details(secret)})
 

@@ -8,6 +8,8 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from holdfast.common import json_worker
+from holdfast.common.json_codec import is_expensive_value
 from holdfast.core.plugin import (
     Engine,
     HandlerContext,
@@ -213,7 +215,8 @@ async def read_subkeys(ctx: HandlerContext, view: StorageView) -> Response:
     secret, number = await _version_asked_for(ctx, view)
     names = None
     if secret.readable(number, ctx.now):
-        names = subkeys(await read_version(ctx, view, secret, number), ctx.data["depth"])
+        data = await read_version(ctx, view, secret, number)
+        names = await json_worker.run_if(is_expensive_value(data), subkeys, data, ctx.data["depth"])
     return Response(data={"subkeys": names, "metadata": version_metadata(secret, number)})
 
 

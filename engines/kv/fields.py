@@ -12,13 +12,12 @@ from typing import Any, ClassVar
 from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.names import PAGING
 from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT, Secret
 from holdfast.engines.kv.stages import STAGES_MAX
 from holdfast.proto.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
 
 VERSIONS_PER_REQUEST_MAX = 1000
-
-LIST_LIMIT_MAX = 1000
 
 REPLICAS_MAX = 32
 
@@ -179,7 +178,7 @@ WRITE: Mapping[str, Field] = {
 
 PAGE: Mapping[str, Field] = {
     "after": Text("The last name of the page before."),
-    "limit": Integer("Names per page, up to 1,000. Without it, all names.", minimum=1, maximum=LIST_LIMIT_MAX),
+    "limit": PAGING["limit"],
     "recursive": Boolean("Whether to give the paths of all secrets at any depth.", default=False),
     "filtered": Boolean("Whether to leave out what the token may neither read nor list.", default=False),
     "more": Boolean("Whether to say, in `more`, if other names follow these.", default=False),

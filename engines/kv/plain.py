@@ -14,8 +14,9 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common import json_codec, json_worker
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.helpers.json_data import encode_data, parse_data
+from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
 from holdfast.engines.kv.fields import PAGE
 from holdfast.engines.kv.listing import Lister
 from holdfast.proto.errors import Corruption, InvalidArgument, NotFound
@@ -75,8 +76,21 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
         raise NotFound("no secret is stored at this path")
     if not is_plain(record):
         raise Corruption("a versioned secret in a mount without versions: restore this node from its peers")
-    data = await parse_data(ctx, decode_plain(record).data)
-    return Response(data=data, lease_duration_s=_refresh_s(data))
+    text = decode_plain(record).data
+    response = await respond_with(ctx, text)
+    data = await json_worker.run(_refresh_fields, text) if response.data is None else response.data
+    return msgspec.structs.replace(response, lease_duration_s=_refresh_s(data))
+
+
+class _RefreshFields(msgspec.Struct):
+    ttl: msgspec.Raw = msgspec.Raw()
+    lease: msgspec.Raw = msgspec.Raw()
+
+
+def _refresh_fields(text: bytes) -> Mapping[str, Any]:
+    """Parse only the fields `ttl` and `lease` of a secret."""
+    fields = msgspec.structs.asdict(msgspec.json.decode(text, type=_RefreshFields))
+    return {name: json_codec.loads(bytes(value)) for name, value in fields.items() if value}
 
 
 def _refresh_s(data: Mapping[str, Any]) -> int:
@@ -91,7 +105,7 @@ def _refresh_s(data: Mapping[str, Any]) -> int:
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
         raise InvalidArgument("the request has no data: send the secret's members", field="data")
-    encoded = await encode_data(ctx, dict(ctx.data))
+    encoded = await encode_data(dict(ctx.data))
     view.put(_path(ctx.fields), Plain(_FORMAT, ctx.now, encoded).encode())
     return Response()
 

@@ -18,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.common.json_codec import is_expensive
+from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, StorageView, StoredJson, StoredMember
 from holdfast.engines.kv import accesses
 from holdfast.engines.kv.contents import Content, Form
@@ -140,11 +140,15 @@ def _settings_of(record: bytes | None) -> MountSettings:
         raise Corruption("a mount's settings do not parse: restore this node from its peers") from None
 
 
+async def _parse(content: Content) -> dict[str, Any]:
+    return await json_worker.parse(content.stored, content.as_object)
+
+
 async def read_version(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> dict[str, Any]:
     """The data of a version that has some, as an object. Raises Corruption, and as `read_content`."""
     try:
         content = await read_content(ctx, view, secret, number)
-        return await ctx.compute(Content.as_object, content) if is_expensive(content.stored) else content.as_object()
+        return await _parse(content)
     except ValueError:
         raise Corruption("a version's data does not parse: restore this node from its peers") from None
 
@@ -177,7 +181,7 @@ async def read_as_stored(
         if stored is not None:
             return StoredJson(stored), None if secret.guarded else StoredMember("data", path, version.deletion)
     content = await read_content(ctx, view, secret, number)
-    return StoredJson(content.stored) if content.form is Form.OBJECT else content.as_object(), None
+    return StoredJson(content.stored) if content.form is Form.OBJECT else await _parse(content), None
 
 
 def new_secret(ctx: HandlerContext, created: datetime | None = None) -> Secret:

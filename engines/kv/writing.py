@@ -8,6 +8,8 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common import json_worker
+from holdfast.common.json_codec import is_expensive_value
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.engines.kv.contents import Content, Form, content_of
@@ -64,8 +66,9 @@ async def patch_data(ctx: HandlerContext, view: StorageView) -> Response:
     current = secret.version(0)
     if current is None or not current.readable(ctx.now):
         raise NotFound("the current version has no data to patch: it is deleted, destroyed or was never written")
-    merged = merge_patch(await read_version(ctx, view, secret, secret.current), patch)
-    return await _add_version(ctx, view, secret, secret, Content(Form.OBJECT, await encode_data(ctx, merged)), mount)
+    data = await read_version(ctx, view, secret, secret.current)
+    merged = await json_worker.run_if(is_expensive_value(patch), merge_patch, data, patch)
+    return await _add_version(ctx, view, secret, secret, Content(Form.OBJECT, await encode_data(merged)), mount)
 
 
 async def write_attributes(ctx: HandlerContext, view: StorageView) -> Response:

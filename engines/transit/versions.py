@@ -9,7 +9,7 @@ from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.core.plugin.helpers.soft_delete import rules
-from holdfast.core.plugin.names import PAGING, names_in, paced
+from holdfast.core.plugin.names import PAGING, Limit, names_in, paced
 from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import make as make_in_hsm
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private
@@ -33,7 +33,7 @@ CREATE = {
 UPDATE = attributes.MEMBERS
 LIST_VERSIONS = {
     "after": Integer("The last of the page before.", default=0),
-    "limit": Integer("The maximum number of versions. Without it, the list is complete.", minimum=1, maximum=1000),
+    "limit": Limit("The maximum number of versions to return. If omitted, 0 or negative, all are returned."),
 }
 LIST_KEYS = PAGING
 

@@ -13,6 +13,7 @@ from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.engines.kv.versions import suffix_of
 from holdfast.gateways.aws.names import AwsPlaces, name_of, path_of, without_suffix
 from holdfast.gateways.aws.refusals import INVALID_PARAMETER, refused
+from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, data_of, request_of
 from holdfast.gateways.common.validation import misfit
 from holdfast.proto.errors import NotFound
@@ -41,6 +42,7 @@ class Account:
 
     def members(self, form: type[T]) -> T:
         """What the request says. Refuses what is not as declared, and quotes nothing of it."""
+        check_value_count(self._body)
         try:
             return msgspec.json.decode(self._body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:

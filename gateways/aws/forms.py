@@ -10,6 +10,9 @@ from holdfast.gateways.aws.refusals import INVALID_PARAMETER, refused
 
 VALUE_BYTES_MAX = 65_536
 
+TAGS_MAX = 64
+"""AWS allows 50. Tags are stored as custom metadata, of which Vault's API allows 64 keys."""
+
 SecretId = Annotated[str, msgspec.Meta(min_length=1, max_length=2048)]
 VersionId = Annotated[str, msgspec.Meta(min_length=32, max_length=64)]
 Stage = Annotated[str, msgspec.Meta(min_length=1, max_length=256)]

@@ -28,7 +28,7 @@ from holdfast.gateways.aws.names import AwsPlaces
 from holdfast.gateways.aws.refusals import refusal, refused
 from holdfast.gateways.aws.signature import Signed, signed
 from holdfast.gateways.common.accesses import KeepsAccesses
-from holdfast.gateways.common.bodies import whole_body
+from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
 from holdfast.gateways.common.call import Call, address_of, request_of, timeout_of, token_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
@@ -105,6 +105,7 @@ class AwsGateway:
     ) -> None:
         self._interceptor = interceptor
         self._handle = Elections(KeepsAccesses(handle)).serve
+        self._bodies = BodyParser(handle)
         self._signer = signer
         self._places = places
         self._now = now
@@ -147,8 +148,8 @@ class AwsGateway:
 
     async def _answer(self, request: tuple[Scope, bytes], call: Call) -> Answer:
         scope, body = request
-        now, path = self._now(), scope["raw_path"].partition(b"?")[0]
-        said = signed(scope["method"], path, scope["query_string"], scope["headers"], body, now)
+        now = self._now()
+        said = _signature_of(scope, body, now)
         token = token_of(said.token, "X-Amz-Security-Token")
         signer = await self._signer(said.key_id, token)
         if signer is None or not said.made_with(signer.secret):
@@ -159,6 +160,8 @@ class AwsGateway:
             if not said.made_with(signer.secret):
                 raise refused("InvalidSignatureException", "this key did not sign this request: see to its secret")
         call = msgspec.structs.replace(call, token=signer.token, namespace=signer.namespace)
+        if is_large(body):  # a session token is its own signing secret, so the signature does not show that it is valid
+            await self._bodies.authenticate(call, Operation.UPDATE, f"{self._places.secrets}/config")
         await self._renew(said.key_id, signer, call)
         serve = _SERVED.get(_operation(scope))
         if serve is None:
@@ -189,6 +192,25 @@ class AwsGateway:
         except Unauthenticated:
             return
         raise AssertionError("a request without a token was answered")
+
+
+async def token_of_access_key(
+    signer: Callable[[str, str], Awaitable[Signer | None]], now: Callable[[], datetime], scope: Scope, body: bytes
+) -> str:
+    """Return the token of the access key that signed a request; empty unless the signature is valid."""
+    if not _operation(scope):
+        return ""
+    try:
+        signature = _signature_of(scope, body, now())
+        key = await signer(signature.key_id, "")
+    except HoldfastError:
+        return ""
+    return key.token if key is not None and signature.made_with(key.secret) else ""
+
+
+def _signature_of(scope: Scope, body: bytes, now: datetime) -> Signed:
+    path = scope["raw_path"].partition(b"?")[0]
+    return signed(scope["method"], path, scope["query_string"], scope["headers"], body, now)
 
 
 def _request_id_of(scope: Scope) -> RequestId | None:

@@ -11,6 +11,7 @@ from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.answers import unix_time, without_none
 from holdfast.gateways.aws.forms import (
+    TAGS_MAX,
     ById,
     Description,
     KeyId,
@@ -41,7 +42,7 @@ DAY_S = 86_400
 class _Create(Value, frozen=True, kw_only=True):
     name: str
     description: Description | None = None
-    tags: tuple[Tag, ...] = ()
+    tags: Annotated[tuple[Tag, ...], msgspec.Meta(max_length=TAGS_MAX)] = ()
     add_replica_regions: Replicas | None = None
     kms_key_id: KeyId | None = None
 
@@ -80,11 +81,11 @@ class _ListVersions(ById, frozen=True, kw_only=True):
 
 
 class _TagResource(ById, frozen=True, kw_only=True):
-    tags: tuple[Tag, ...]
+    tags: Annotated[tuple[Tag, ...], msgspec.Meta(max_length=TAGS_MAX)]
 
 
 class _UntagResource(ById, frozen=True, kw_only=True):
-    tag_keys: tuple[TagKey, ...]
+    tag_keys: Annotated[tuple[TagKey, ...], msgspec.Meta(max_length=TAGS_MAX)]
 
 
 async def create(account: Account) -> dict[str, Any]:

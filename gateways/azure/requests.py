@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.gateways.azure.places import Place
+from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, timeout_of, token_of
 from holdfast.gateways.common.forms import parse_form, unquote
 from holdfast.gateways.common.validation import misfit
@@ -51,6 +52,7 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
 
     def members(self, form: type[T]) -> T:
         """The body, a JSON object. Raises InvalidArgument, which quotes nothing."""
+        check_value_count(self.body)
         try:
             return msgspec.json.decode(self.body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:

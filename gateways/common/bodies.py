@@ -7,8 +7,7 @@ from typing import TypeVar
 
 import msgspec
 
-from holdfast.common import json_codec
-from holdfast.core.background.worker_pool import WorkerPool
+from holdfast.common import json_codec, json_worker
 from holdfast.core.pipeline.idempotency import start_deadline
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive
@@ -16,7 +15,6 @@ from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.interceptor import Intake
 from holdfast.gateways.common.limits import (
     RECEIVED_BYTES_MAX,
-    REQUESTS_IN_FLIGHT_MAX,
     UNAUTHENTICATED_BYTES_MAX,
     UNAUTHENTICATED_ESCAPES_MAX,
 )
@@ -27,11 +25,20 @@ T = TypeVar("T")
 
 def is_large(body: bytes) -> bool:
     """Whether a body is too expensive to parse for an unauthenticated client."""
-    return len(body) > UNAUTHENTICATED_BYTES_MAX or _is_expensive(body)
+    return len(body) > UNAUTHENTICATED_BYTES_MAX or json_codec.is_expensive(body) or _has_many_escapes(body)
 
 
-def _is_expensive(body: bytes) -> bool:
-    return json_codec.is_expensive(body) or body.count(b"%") > UNAUTHENTICATED_ESCAPES_MAX
+def _has_many_escapes(body: bytes) -> bool:
+    return body.count(b"%") > UNAUTHENTICATED_ESCAPES_MAX
+
+
+def check_value_count(body: bytes) -> None:
+    """Raise InvalidArgument for a JSON body with many values. For the APIs of AWS and Azure, whose lists are all short:
+    their decoder would check the length of a list only after it has decoded every item."""
+    if json_codec.has_many_values(body):
+        raise InvalidArgument(
+            f"the request body has more than {json_codec.MANY_VALUES} JSON values: send shorter lists", field="body"
+        )
 
 
 class BodyParser:
@@ -39,7 +46,6 @@ class BodyParser:
 
     def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
         self._handle = handle
-        self._worker = WorkerPool(running_max=1, waiting_max=REQUESTS_IN_FLIGHT_MAX)  # more would only share the GIL
 
     async def authenticate(self, call: Call, operation: Operation, path: str) -> None:
         """Have core reject the request, with rate limits and audit entries as usual, unless its token is valid."""
@@ -54,7 +60,10 @@ class BodyParser:
             return parse(body), call
         deadline = start_deadline(call.request_id, call.timeout_s)
         await self.authenticate(call, operation, path)
-        parsed = await self._worker.run(parse, body) if _is_expensive(body) else parse(body)
+        if _has_many_escapes(body) and not json_codec.is_expensive(body):
+            parsed = await json_worker.run(parse, body)
+        else:
+            parsed = await json_worker.parse(body, parse, body)
         return parsed, msgspec.structs.replace(call, timeout_s=deadline.remaining_s())
 
 

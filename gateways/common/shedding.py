@@ -7,7 +7,6 @@ rejected when the lane is full or too slow. See "Overload" in gateways/DESIGN.md
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -58,7 +57,6 @@ LANES = {
 """Paths with lanes of their own, which a flood on other paths does not fill."""
 
 _TOKEN_HEADERS = frozenset((b"x-holdfast-token", b"x-vault-token", b"x-amz-security-token"))
-_ACCESS_KEY = re.compile(rb"AWS4-HMAC-SHA256 +Credential=([^/]{1,600})/")
 
 
 class _Waiter(NamedTuple):
@@ -91,13 +89,17 @@ class Lane:
         self._budget = ITERATION_BYTES
         self._scheduled = False
 
+    def is_open(self) -> bool:
+        """Return whether a request would be admitted without waiting."""
+        return not self._waiting and self._budget > 0 and self._has_room()
+
     async def admit(self, size: int) -> bool:
         """Wait until `size` bytes of input may be processed. Return False if the request is to be rejected."""
         loop = asyncio.get_running_loop()
         if not self._scheduled:
             self._scheduled = True
             loop.call_soon(self._release)
-        if not self._waiting and self._budget > 0 and self._has_room():
+        if self.is_open():
             self._budget -= REQUEST_BYTES + size
             return True
         if len(self._waiting) >= self._waiting_max or self._waiting_bytes + size > WAITING_BYTES_MAX:
@@ -145,26 +147,36 @@ class Lane:
 class Credentials:
     """Tells whether a request carries a credential that this node knows.
 
-    knows_token: takes a token and the client's address. knows_access_key: takes the id of an AWS access key.
+    knows_token: takes a token and the client's address. signing_token: takes a request and its body, and returns the
+    token of the AWS access key that signed them, or "".
     """
 
     def __init__(
         self,
         *,
         knows_token: Callable[[str, str], Awaitable[bool]],
-        knows_access_key: Callable[[str], Awaitable[bool]],
+        signing_token: Callable[[Scope, bytes], Awaitable[str]],
         clock: Callable[[], float],
     ) -> None:
         self._knows_token = knows_token
-        self._knows_access_key = knows_access_key
+        self._signing_token = signing_token
         self._clock = clock
         self._verified: set[int] = set()
         """Hashes, so that no token stays in memory."""
         self._expires_s = 0.0
 
     async def verify(self, scope: Scope) -> bool:
-        """Return whether the request is authenticated."""
-        credential, is_access_key = _credential(scope)
+        """Return whether the request's headers have a valid token."""
+        return await self._verify_token(_token(scope), scope)
+
+    async def verify_signature(self, scope: Scope, body: bytes) -> bool:
+        """Return whether a valid access key signed the request with this body. A key's id proves nothing: it is not
+        secret."""
+        if len(body) > ITERATION_BYTES:
+            return False
+        return await self._verify_token((await self._signing_token(scope, body)).encode(), scope)
+
+    async def _verify_token(self, credential: bytes, scope: Scope) -> bool:
         if not 0 < len(credential) <= TOKEN_BYTES_MAX:
             return False
         now_s = self._clock()
@@ -173,28 +185,22 @@ class Credentials:
             self._expires_s = now_s + VERIFIED_S
         if hash(credential) in self._verified:
             return True
-        text = credential.decode("latin-1").strip()
-        if is_access_key:
-            known = await self._knows_access_key(text)
-        else:
-            known = await self._knows_token(text, address_of(scope.get("client")))
+        known = await self._knows_token(credential.decode("latin-1").strip(), address_of(scope.get("client")))
         if known:
             self._verified.add(hash(credential))
         return known
 
 
-def _credential(scope: Scope) -> tuple[bytes, bool]:
-    """Return the request's token or access key id, and whether it is the latter."""
-    authorization = b""
+def _token(scope: Scope) -> bytes:
+    """Return the token in the request's headers; empty if there is none."""
+    token = b""
     for name, value in scope["headers"]:
         if name in _TOKEN_HEADERS and value:
-            return value, False
-        if name == b"authorization":
-            authorization = value
-    if authorization[:7].lower() == b"bearer ":
-        return authorization[7:], False
-    signed = _ACCESS_KEY.match(authorization)
-    return (signed[1], True) if signed else (b"", False)
+            token = value
+            break
+        if name == b"authorization" and value[:7].lower() == b"bearer ":
+            token = value[7:]
+    return token
 
 
 class LoadShedder:
@@ -234,12 +240,16 @@ class LoadShedder:
         if self._overdue():
             await self._yield_to_consensus()
         lane = None if await self._credentials.verify(scope) else LANES.get(scope["path"], OTHER)
-        shed = False
+        shed, first = False, True
 
         async def paced() -> Event:
-            nonlocal shed
+            nonlocal shed, first, lane
             if not shed:
                 event = await receive()
+                # A signature covers the body, and verifying it is only worth its cost if the request would wait.
+                would_wait, first = first and lane == OTHER and not self._lanes[OTHER].is_open(), False
+                if would_wait and await self._credentials.verify_signature(scope, event.get("body", b"")):
+                    lane = None
                 if lane is not None and event["type"] == "http.request":
                     size = len(event.get("body", b"")) + len(scope["raw_path"]) + len(scope["query_string"])
                     shed = not await self._lanes[lane].admit(size)

@@ -9,12 +9,14 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common import json_worker
 from holdfast.common.json_codec import parse_object
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.gateways.common.bodies import BodyParser
 from holdfast.gateways.common.call import Call, request_of
+from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.limits import BATCH_GET_MAX
 from holdfast.gateways.common.validation import (
     check_folder,
@@ -83,6 +85,8 @@ class KvService:
     async def Get(self, message: pb.GetRequest, call: Call) -> pb.GetResponse:
         like = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
         response = await self._handle(_read_of(message, like))
+        if is_expensive(response):
+            return await json_worker.run(kv_messages.secret, _members(response))
         return kv_messages.secret(_members(response), response.derived)
 
     @rpc
@@ -96,7 +100,11 @@ class KvService:
         answers = iter(await self._read_all([one for one in asked if isinstance(one, Request)]))
         results: list[bytes] = []
         for one in asked:
-            results += _result(next(answers) if isinstance(one, Request) else one)
+            answer = next(answers) if isinstance(one, Request) else one
+            if isinstance(answer, Response) and is_expensive(answer):
+                results += await json_worker.run(_result, answer)
+            else:
+                results += _result(answer)
         return Encoded(results)
 
     @rpc

@@ -6,10 +6,12 @@ from __future__ import annotations
 import base64
 from collections.abc import Awaitable, Callable
 
+from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, parse_object
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.bodies import BodyParser
 from holdfast.gateways.common.call import Call, request_of
+from holdfast.gateways.common.encoding import encode_data, is_expensive
 from holdfast.gateways.common.validation import check_logical_path
 from holdfast.gateways.grpc.rpc import wrapping_rpc
 from holdfast.proto.errors import InvalidArgument
@@ -42,9 +44,9 @@ class LogicalService:
         elif path.endswith("/"):
             raise InvalidArgument("path must not end with '/'; only a LIST names a folder", field="path")
         data, call = await self._bodies.parse(call, operation, path, message.data or b"{}", parse_object)
-        response = await self._handle(request_of(call, operation, path, data))
+        response = await self._handle(request_of(call, operation, path, data, as_stored=operation is Operation.READ))
         return pb.ExecuteResponse(
-            data=_data(response),
+            data=await json_worker.run_if(is_expensive(response), _data, response),
             warnings=response.warnings,
             request_id=call.id,
             auth=b"" if response.auth is None else dumps(response.auth).encode(),
@@ -58,7 +60,8 @@ class LogicalService:
 def _data(response: Response) -> bytes:
     """The members of an answer as JSON. What is no JSON object stands in one, as text or else in base64."""
     if (raw := response.raw) is None:
-        return b"" if response.data is None else dumps(response.data).encode()
+        data = response.stored_data or response.data
+        return b"" if data is None else encode_data(data)
     try:
         body = {"body": raw.body.decode()}
     except UnicodeDecodeError:

@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
+from holdfast.common import json_worker
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
 from holdfast.gateways.common.call import Call, address_of, request_of
 from holdfast.gateways.common.elections import Elections
+from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
@@ -150,8 +152,9 @@ class VaultGateway:
                 raise
             status = await self._handle(request_of(call, Operation.READ, SEAL_STATUS_PATH))
             return answer_of(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # it changes nothing, and is no fault
-        response = in_order(with_token(asked.path, response, asked.data, call.token), asked)
-        return answer_of(response, asked.operation, asked.path, call.id)
+        if is_expensive(response):
+            return await json_worker.run(_encode, response, asked, call)
+        return _encode(response, asked, call)
 
     async def _nowhere(self, asked: VaultRequest, call: Call, error: NotFound) -> Answer:
         """The answer where nothing serves a path: with what to do instead, where that is known. That is no 404, which
@@ -166,6 +169,11 @@ class VaultGateway:
             raise error
         hint = Response(warnings=(versioned_path_hint(asked.operation),))
         return answer_of(hint, asked.operation, asked.path, call.id)._replace(status=404)
+
+
+def _encode(response: Response, asked: VaultRequest, call: Call) -> Answer:
+    response = in_order(with_token(asked.path, response, asked.data, call.token), asked)
+    return answer_of(response, asked.operation, asked.path, call.id)
 
 
 def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> VaultRequest:

@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from holdfast.common.json_codec import dumps
-from holdfast.core.request import Operation, Response, StoredJson
+from holdfast.core.request import Operation, Response
+from holdfast.gateways.common.encoding import encode_envelope
 from holdfast.gateways.vault.differences import as_vault_answers
 from holdfast.gateways.vault.requests import VaultRequest
 
@@ -28,7 +28,6 @@ NOTHING = Answer(204)
 NOT_THERE = Answer(404, b'{"errors":[]}')
 """How Vault says that a path holds nothing; its clients distinguish it from a path that does not exist."""
 
-_PAGING = {"after", "limit"}
 _ACCESSORS = "auth/token/accessors"
 _DELETED = {"created_time", "custom_metadata", "deletion_time", "destroyed", "version"}
 
@@ -41,6 +40,7 @@ def answer_of(response: Response, operation: Operation, path: str, request_id: s
         return Answer(raw.status, raw.body, headers, raw.content_type.encode("latin-1"))
     if (
         data is None
+        and response.stored_data is None
         and response.auth is None
         and response.wrap_info is None
         and not (response.warnings or response.lease_id)
@@ -55,7 +55,7 @@ def answer_of(response: Response, operation: Operation, path: str, request_id: s
         "lease_id": response.lease_id,
         "renewable": response.renewable,
         "lease_duration": response.lease_duration_s,
-        "data": data,
+        "data": response.stored_data or data,
         "wrap_info": response.wrap_info,
         "warnings": list(response.warnings) or None,
         "auth": response.auth,
@@ -69,20 +69,22 @@ def answer_of(response: Response, operation: Operation, path: str, request_id: s
 def in_order(response: Response, asked: VaultRequest) -> Response:
     """Sort a list by name, as Vault does. Pages and token accessors keep their order, for `after`."""
     keys = None if response.data is None else response.data.get("keys")
-    if asked.operation is not Operation.LIST or not isinstance(keys, list) or asked.data.keys() & _PAGING:
+    if asked.operation is not Operation.LIST or not isinstance(keys, list) or _is_paged(asked.data):
         return response
     if asked.path.endswith(_ACCESSORS):
         return response
     return msgspec.structs.replace(response, data={**(response.data or {}), "keys": sorted(keys)})
 
 
+def _is_paged(parameters: Mapping[str, Any]) -> bool:
+    """Return whether a list request selects a page. A `limit` of 0 or less means no limit."""
+    limit = str(parameters.get("limit", ""))
+    return bool(parameters.get("after")) or (not limit.startswith("-") and bool(limit.strip("0")))
+
+
 def encoded(value: Mapping[str, Any]) -> bytes:
     """An object as Vault sends it: one line."""
-    data = value.get("data")
-    if type(data) is dict and type(stored := data.get("data")) is StoredJson:  # beside which stands its metadata
-        data = {**data, "data": msgspec.Raw(stored.text)}
-        return msgspec.json.encode({**value, "data": data}) + b"\n"
-    return dumps(value).encode() + b"\n"
+    return encode_envelope(value) + b"\n"
 
 
 def _is_deleted_version(data: Mapping[str, Any] | None) -> bool:

@@ -11,6 +11,9 @@ from typing import Any
 import grpc
 import msgspec
 import pytest
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Request, Response
@@ -109,3 +112,11 @@ async def answered(
     }
     await VaultGateway(interceptor, handle, unused, lambda: "")(scope, receive, send)
     return sent[0]["status"], sent[1]["body"]
+
+
+def aws_headers(operation: str, body: bytes, key_id: str, secret: str, token: str | None = None) -> dict[str, str]:
+    """Return the headers of a request to AWS's API, as botocore signs it now."""
+    headers = {"host": "127.0.0.1:8200", "x-amz-target": f"secretsmanager.{operation}"}
+    request = AWSRequest("POST", "https://127.0.0.1:8200/", headers, body)
+    SigV4Auth(Credentials(key_id, secret, token), "secretsmanager", "us-west-2").add_auth(request)
+    return {name.lower(): value for name, value in request.headers.items()}

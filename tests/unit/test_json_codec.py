@@ -1,13 +1,16 @@
 """JSON on the wire: exact, or refused."""
 
+import asyncio
 import json
 import math
+import threading
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
+from holdfast.common import json_codec, json_worker
 from holdfast.common.json_codec import DATA_BYTES_MAX, dumps, encode, loads, parse_object
 from holdfast.proto.errors import InvalidArgument
 
@@ -84,3 +87,41 @@ def test_depth_counts_brackets_outside_strings_only() -> None:
 
 def test_nothing_may_mean_an_empty_object() -> None:
     assert parse_object(b"", empty_ok=True) == {}
+
+
+@settings(deadline=None, max_examples=examples(100))
+@given(objects)
+def test_the_json_thread_gives_the_same_results_in_pieces(value: dict[str, object]) -> None:
+    encoded = dumps({"value": value, "list": [*range(70), value, [value]]}).encode()
+
+    def results() -> tuple[str, ...]:
+        return dumps(parse_object(encoded)), dumps(loads(encoded)), json_codec.canonical(loads(encoded))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(json_codec, "VERY_MANY_VALUES", 1)
+        assert asyncio.run(json_worker.run(results)) == results()
+
+
+@pytest.mark.parametrize("member", ["1\u0663", "1.\u0663", "NaN", "1e400", '{"a":1,"a":1}', "01", "[1,]", "9" * 4301])
+async def test_the_json_thread_rejects_the_same_input(member: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(json_codec, "VERY_MANY_VALUES", 1)
+    with pytest.raises(InvalidArgument):
+        await json_worker.run(parse_object, f'{{"a":[0,{member}]}}'.encode())
+
+
+async def test_the_largest_texts_are_parsed_after_other_work_and_not_for_a_cancelled_caller() -> None:
+    order, blocked, text = list[str](), threading.Event(), b"," * (json_codec.VERY_MANY_VALUES + 1)
+    jobs = [
+        json_worker.run(blocked.wait),
+        json_worker.parse(text, order.append, "parse"),
+        json_worker.run(order.append, "encode"),
+        json_worker.parse(text, order.append, "cancelled"),
+    ]
+    *tasks, cancelled = map(asyncio.create_task, jobs)
+    await asyncio.sleep(0)
+    cancelled.cancel()
+    await asyncio.wait([cancelled])
+    blocked.set()
+    await asyncio.gather(*tasks)
+    await json_worker.parse(text, order.append, "last")
+    assert order == ["encode", "parse", "last"]

@@ -9,7 +9,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.jose import USE
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
 from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
-from holdfast.core.plugin.names import PAGING
+from holdfast.core.plugin.names import PAGING, Limit
 from holdfast.engines.pki.managed import handlers, key_use, recovery, register, store
 from holdfast.engines.pki.managed.fields import CREATE, IMPORT, ISSUER, MERGE, POLICY, PRIVATE, VERSION
 
@@ -20,7 +20,7 @@ _CAPTURES = {
 }
 _LIST_VERSIONS = {
     "after": Integer("The last of the page before.", default=0),
-    "limit": Integer("The maximum number of versions. Without it, the list is complete.", minimum=1, maximum=1000),
+    "limit": Limit("The maximum number of versions to return. If omitted, 0 or negative, all are returned."),
 }
 _LIST = {**PAGING, "deleted": Boolean("Whether deleted ones are listed, or the others.", default=False)}
 

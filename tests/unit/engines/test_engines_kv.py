@@ -322,7 +322,7 @@ async def test_list_shows_names_directly_below_and_pages_through_them() -> None:
     assert sorted(seen) == ["a", "a/", "c/", "f"]
     with pytest.raises(NotFound):
         await node.ask("list", "secret/metadata/nothing")
-    for limit in (0, 1001, "x"):
+    for limit in (1.5, "x"):
         with pytest.raises(InvalidArgument) as refusal:
             await node.ask("list", "secret/metadata", {"limit": limit})
         assert refusal.value.field == "limit"

@@ -11,6 +11,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from support.core_node import CoreNode
 
+from holdfast.common.aws_signing import sign_with_token
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, RequestId, Response
@@ -56,6 +57,11 @@ def headers() -> Headers:
 
 def check(headers: Headers, body: bytes = BODY, later: timedelta = timedelta()) -> Signed:
     return signed("POST", b"/", b"", headers, body, datetime.now(UTC) + later)
+
+
+def test_the_load_generators_sign_as_the_gateway_expects() -> None:
+    headers = sign_with_token("GetSecretValue", BODY, "a-token", datetime.now(UTC))
+    assert check([(name.encode(), value.encode()) for name, value in headers.items()]).made_with("a-token")
 
 
 def test_a_signature_is_that_of_its_secret_and_request_alone(headers: Headers) -> None:

@@ -2,15 +2,17 @@
 
 import asyncio
 from collections.abc import Sequence
+from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import pytest
 from support.core_node import CoreNode
 from support.front_end import serving_node
-from support.gateway import Meter
+from support.gateway import Meter, aws_headers
 
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
-from holdfast.gateways.aws.gateway import AwsGateway
+from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
 from holdfast.gateways.aws.names import AwsPlaces
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.azure.places import AzurePlaces
@@ -41,7 +43,9 @@ class Rig:
         self.shedder = LoadShedder(
             app or self._serve,
             Credentials(
-                knows_token=inspector.knows_token, knows_access_key=inspector.knows_access_key, clock=lambda: self.now_s
+                knows_token=inspector.knows_token,
+                signing_token=partial(token_of_access_key, node.core.signer, lambda: datetime.now(UTC)),
+                clock=lambda: self.now_s,
             ),
             overdue=lambda: self.overdue,
             has_room=lambda: self.has_room,
@@ -91,19 +95,35 @@ async def test_authenticated_requests_health_checks_and_unsealing_overtake_a_flo
         [],
         [("x-vault-token", "hfs.invented")],
         [("authorization", "Bearer x")],
-        [("authorization", signed.format("A"))],
+        [("authorization", signed.format(key["access_key_id"]))],
     ]
     flood = [rig.send(LOGIN, headers, b"x" * shedding.ITERATION_BYTES) for headers in forged * 50]
     valid = [
         *((name, node.token) for name in ("x-vault-token", "x-holdfast-token", "x-amz-security-token")),
         ("authorization", f"Bearer {node.token}"),
-        ("authorization", signed.format(key["access_key_id"])),
     ]
     urgent = [rig.send("/v1/secret/data/x", [header]) for header in valid]
     await asyncio.gather(*urgent, rig.send("/v1/sys/health"), rig.send("/v1/sys/unseal"))
-    assert len(rig.served) - rig.served.count(LOGIN) == 7
+    assert len(rig.served) - rig.served.count(LOGIN) == 6
     assert rig.served.count(LOGIN) < 10
     await asyncio.gather(*flood)
+
+
+async def test_an_access_key_gives_priority_only_with_its_signature() -> None:
+    node = await CoreNode().bootstrap()
+    key = await node.ask("update", "auth/token/access-key", {"policies": ["root"]})
+    rig = Rig(node)
+    rig.has_room = False
+    signed, forged = (
+        list(aws_headers("ListSecrets", b"{}", key["access_key_id"], secret).items())
+        for secret in (key["secret_access_key"], "guessed")
+    )
+    await rig.send("/", signed, b"{}")
+    waiting = [rig.send("/", forged, b"{}"), rig.send("/", signed, b'{"a":1}'), rig.send(LOGIN, signed, b"{}")]
+    await iterations(20)
+    rig.now_s += shedding.WAIT_S_MAX + 1
+    await asyncio.gather(*waiting)
+    assert (rig.served, rig.shed) == (["/"], ["unauthenticated"] * 3)
 
 
 async def test_a_burst_of_logins_on_a_busy_host_is_paced_and_not_rejected() -> None:

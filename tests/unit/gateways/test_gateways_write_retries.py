@@ -166,7 +166,7 @@ async def test_a_write_that_a_secondary_may_commit_in_two_parts_is_not_retried()
 async def test_a_response_that_does_not_fit_into_the_batch_is_reported_as_lost() -> None:
     recorder = Recorder(CoreNode().barrier, RequestId(bytes(16), 1), b"fingerprint")
     response = Response(data={"text": "x" * (MAX_BATCH_BYTES // 2)})
-    fitting = Batch(request=recorder.record(response))
+    fitting = Batch(request=await recorder.record(response))
     assert recorder.fit(fitting) is fitting
     record = recorder.fit(Batch(puts=(Put(b"k", bytes(MAX_BATCH_BYTES // 2)),), request=fitting.request)).request
     assert record is not None

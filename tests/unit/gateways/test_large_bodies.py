@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
+from datetime import UTC, datetime
 from typing import Any
 
 import msgspec
 import pytest
 from support.core_node import CoreNode, request_id
-from support.gateway import Meter, answered, told
+from support.gateway import Meter, answered, aws_headers, told
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
@@ -21,6 +22,8 @@ from holdfast.core.plugin.helpers import batches
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.asgi import App, Event
+from holdfast.gateways.aws.gateway import AwsGateway
+from holdfast.gateways.aws.names import AwsPlaces
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.azure.places import AzurePlaces
 from holdfast.gateways.common.bodies import BodyParser
@@ -56,6 +59,7 @@ class Lines:
 
 
 async def _respond(app: App, path: str, body: bytes, headers: dict[str, str], method: str = "POST") -> list[Event]:
+    query = b"" if path == "/" else b"api-version=7.6"
     sent = list[Event]()
 
     async def receive() -> Event:
@@ -68,7 +72,7 @@ async def _respond(app: App, path: str, body: bytes, headers: dict[str, str], me
         "method": method,
         "path": path,
         "raw_path": path.encode(),
-        "query_string": b"api-version=7.6",
+        "query_string": query,
         "headers": [(name.encode(), value.encode()) for name, value in headers.items()],
         "extensions": {},
         "client": None,
@@ -131,6 +135,34 @@ async def test_a_login_takes_no_large_body(body: bytes) -> None:
     status, response = await told(node.core.handle, "POST", "auth/userpass/login/a", body, token="")
     assert status == 400
     assert "without a valid token" in response["errors"][0]
+
+
+async def _untag(node: CoreNode, token: str, count: int) -> dict[str, str]:
+    aws = AwsGateway(_interceptor(), node.core.handle, node.core.signer, AwsPlaces(), lambda: datetime.now(UTC))
+    body = json.dumps({"SecretId": "a", "TagKeys": [str(number) for number in range(count)]}).encode()
+    sent = await _respond(aws, "/", body, aws_headers("UntagResource", body, "test", token, token))
+    error: dict[str, str] = json.loads(sent[1]["body"])
+    return error
+
+
+async def test_aws_rejects_and_audits_an_invented_session_token_before_it_parses() -> None:
+    device = Lines()
+    node = await CoreNode(audit=AuditBroker([device])).bootstrap()
+    assert (await _untag(node, "invented", 150_000))["__type"] == "UnrecognizedClientException"
+    assert [json.loads(line)["error"] for line in device.lines] == ["UNAUTHENTICATED"] * 2
+
+
+async def test_the_lists_of_aws_and_azure_are_bounded_for_a_valid_token() -> None:
+    node = await CoreNode().bootstrap()
+    assert "length <= 64" in (await _untag(node, node.token, 65))["message"]
+    assert "more than 4096 JSON values" in (await _untag(node, node.token, 5000))["message"]
+    azure = AzureGateway(_interceptor(), node.core.handle, AzurePlaces())
+    headers = {"host": "vault.example.com", "authorization": f"Bearer {node.token}"}
+    assert (
+        b"more than 4096 JSON values" in (await _respond(azure, "/secrets/a", MANY_VALUES, headers, "PUT"))[1]["body"]
+    )
+    commas = json.dumps({"value": '",[' * 5000}).encode()
+    assert (await _respond(azure, "/secrets/a", commas, headers, "PUT"))[0]["status"] == 200
 
 
 async def test_the_login_form_of_azure_is_limited() -> None:
