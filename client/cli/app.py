@@ -328,6 +328,10 @@ GLOBAL_OPTIONS: tuple[click.Option, ...] = (
 class _Common(click.Command):
     """A command that accepts the global flags in any position and lists them separately in its help."""
 
+    def get_help_option_names(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
+        """Return the same names for every context: click caches the help option of the first one."""
+        return list(SETTINGS["help_option_names"])
+
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         own = super().get_params(ctx)
         taken = {name for option in own for name in option.opts}  # a command's own flag overrides a global one

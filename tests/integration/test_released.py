@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from support import api_surface, released_state
+from support.command import carry_out
 from support.http_node import Node
 from support.released import RELEASED, RELEASES, extract, source_path
 from support.running import Running, eventually
@@ -43,13 +44,16 @@ def test_the_grpc_services_of_a_release_are_not_broken(commit: str) -> None:
 
 
 class Command:
-    """The `holdfast` command, of today or (with `pythonpath`) of a release, as a script runs it."""
+    """The `holdfast` command as a script runs it: a release's (with `pythonpath`) as a process, today's in process."""
 
     def __init__(self, environment: Mapping[str, str], pythonpath: Path | None = None) -> None:
-        clean = {k: v for k, v in os.environ.items() if not k.startswith(("HOLDFAST_", "VAULT_", "BAO_"))}
+        clean = {k: v for k, v in os.environ.items() if not k.startswith(("HOLDFAST_", "VAULT_", "BAO_", "PYTHONPATH"))}
         self._environment = clean | environment | ({"PYTHONPATH": str(pythonpath)} if pythonpath else {})
 
     def run(self, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
+        if "PYTHONPATH" not in self._environment:
+            ended = carry_out(self._environment | environment, Path(self._environment["HOME"]), "", *arguments)
+            return subprocess.CompletedProcess(arguments, ended.code, ended.out, ended.err)
         command = [sys.executable, "-P", "-m", "holdfast.client.cli.main", *arguments]
         return subprocess.run(command, capture_output=True, text=True, env=self._environment | environment, timeout=60)
 
@@ -176,6 +180,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_client_and_the_command_of_a_release_work_with_todays_nodes(
     running: Running, release: str, tmp_path: Path

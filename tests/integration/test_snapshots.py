@@ -32,6 +32,7 @@ def test_a_node_that_was_away_until_the_log_was_trimmed_returns_by_a_snapshot(ru
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.slow  # needs the log that the test above has trimmed
 def test_a_fourth_node_joins_after_the_log_was_trimmed(running: Running) -> None:
     joining = LocalNode("node-4", running.cluster.directory / "node-4", *free_ports(3))
     running.cluster.add_node_files(joining, founding=False)
