@@ -8,22 +8,12 @@ means what it meant.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Never
+
+from holdfast.common.hcl.lexer import Lines, Misplaced, refuse, tokenize_with_comments
 
 DEPTH_MAX = 64
-
-_TOKEN = re.compile(
-    r"""(?P<space>[ \t\r\n\ufeff]+)
-      | (?P<comment>\#[^\n]*|//[^\n]*|/\*(?:[^*]|\*(?!/)|(?!))*+\*/)
-      | (?P<string>"(?:[^"\\\n]|\\[^\n])*+")
-      | (?P<word>[A-Za-z0-9_.+-]+)
-      | (?P<document><<-?(?P<end>[A-Za-z0-9_]+)[ \t]*\r?\n(?:(?![ \t]*(?P=end)[ \t\r]*(?:\n|\Z))[^\n]*+\n|(?!))*+[ \t]*(?P=end)(?=[ \t\r]*(?:\n|\Z)))
-      | (?P<mark>[{}\[\]=:,])""",  # noqa: E501  (one expression)
-    re.VERBOSE,
-)
 
 
 class NotHcl(ValueError):
@@ -81,10 +71,14 @@ class _Member(_Element):
 
 def format_policy(text: str) -> str:
     """The text in its canonical form. Raises NotHcl."""
-    reader = _Reader(text)
-    if reader.next.text == "{":
-        raise NotHcl("the policy is JSON: fmt formats HCL")
-    body = reader.body(closing="", depth=0)
+    try:
+        reader = _Reader(text)
+        if reader.next.text == "{":
+            raise NotHcl("the policy is JSON, and fmt formats only HCL")
+        body = reader.body(closing="", depth=0)
+    except Misplaced as error:
+        line, column = Lines(text).place(error.at)
+        raise NotHcl(f"line {line}, column {column}: {error.what}") from None
     lines = _body_lines(body.members, "")
     return "\n".join(lines) + "\n" if lines else ""
 
@@ -92,7 +86,7 @@ def format_policy(text: str) -> str:
 class _Reader:
     def __init__(self, text: str) -> None:
         self._text = text
-        self._tokens = self._split()
+        self._tokens = _tokenize(text)
         self._at = 0
         self._comments: list[str] = []
         self._blank = False
@@ -109,11 +103,11 @@ class _Reader:
         body = _Body()
         while True:
             token = self._take()
-            if (token.kind == "end" and not closing) or (token.kind == "mark" and token.text == closing):
+            if (token.kind == "nothing" and not closing) or (token.kind == "mark" and token.text == closing):
                 self._rest(body.members)
                 return body
-            if token.kind not in ("word", "string"):
-                self._refuse(token, f'expected a name or "{closing}"' if closing else "expected a name")
+            if token.kind not in ("name", "string"):
+                refuse(token.at, f'expected a name or "{closing}"' if closing else "expected a name")
             body.members.append(self._member(token, depth + 1))
 
     def _member(self, token: _Token, depth: int) -> _Member:
@@ -129,7 +123,7 @@ class _Reader:
             member.mark = "="
             member.value = self._value(depth)
         else:
-            self._refuse(mark, 'expected "{"' if len(head) > 1 else 'expected "=" or "{"')
+            refuse(mark.at, 'expected "{"' if len(head) > 1 else 'expected "=" or "{"')
         # what stood inside where no comment can stay goes above
         member.above += self._loose()
         self._end(member)
@@ -137,17 +131,17 @@ class _Reader:
 
     def _value(self, depth: int) -> _Element:
         token = self._take()
-        if token.kind in ("string", "word", "document"):
+        if token.kind in ("string", "name", "number", "document"):
             return _Scalar(text=token.text)
         if token.kind == "mark" and token.text == "{":
             return self._deep(depth, "}")
         if token.kind != "mark" or token.text != "[":
-            self._refuse(token, 'expected a value: a string between quotes, a number, true, false, "[" or "{"')
+            refuse(token.at, 'expected a value: a string between quotes, a number, true, false, "[" or "{"')
         return self._list(token, depth + 1)
 
     def _deep(self, depth: int, closing: str) -> _Body:
         if depth > DEPTH_MAX:
-            self._refuse(self.next, f"this is nested over {DEPTH_MAX} levels deep")
+            refuse(self.next.at, f"this is nested over {DEPTH_MAX} levels deep")
         loose, self._comments = self._comments, []
         body = self.body(closing=closing, depth=depth)
         self._comments = loose
@@ -155,7 +149,7 @@ class _Reader:
 
     def _list(self, opening: _Token, depth: int) -> _List:
         if depth > DEPTH_MAX:
-            self._refuse(self.next, f"this is nested over {DEPTH_MAX} levels deep")
+            refuse(self.next.at, f"this is nested over {DEPTH_MAX} levels deep")
         found = _List()
         loose, self._comments = self._comments, []
         while not (self.next.kind == "mark" and self.next.text == "]"):
@@ -165,7 +159,7 @@ class _Reader:
             if self.next.text != "]":
                 comma = self._take()
                 if comma.text != ",":
-                    self._refuse(comma, 'expected "," or "]"')
+                    refuse(comma.at, 'expected "," or "]"')
                 element.above += self._loose()
             self._beside(element)
             found.elements.append(element)
@@ -218,7 +212,7 @@ class _Reader:
         if not self._comments:
             self._blank = self._tokens[self._at].newlines > 1
         token = self._gather()
-        if token.kind != "end":
+        if token.kind != "nothing":
             self._at += 1
         return token
 
@@ -233,28 +227,15 @@ class _Reader:
             self._comments.append(token.text)
             self._at += 1
 
-    def _split(self) -> list[_Token]:
-        tokens: list[_Token] = []
-        at = newlines = 0
-        while at < len(self._text):
-            found = _TOKEN.match(self._text, at)
-            if found is None:
-                self._refuse(_Token("", "", at, 0), "this has no meaning here, or does not end")
-            kind = "document" if found["document"] else str(found.lastgroup)
-            if kind == "space":
-                newlines += found[0].count("\n")
-            else:
-                text = found[0].rstrip("\r \t") if found[0].startswith(("#", "//")) else found[0]
-                tokens.append(_Token(kind, text.replace("\r\n", "\n") if kind == "comment" else text, at, newlines))
-                newlines = 0
-            at = found.end()
-        tokens.append(_Token("end", "", at, newlines))
-        return tokens
 
-    def _refuse(self, token: _Token, what: str) -> Never:
-        line = self._text.count("\n", 0, token.at) + 1
-        column = token.at - self._text.rfind("\n", 0, token.at)
-        raise NotHcl(f"line {line}, column {column}: {what}")
+def _tokenize(text: str) -> list[_Token]:
+    tokens: list[_Token] = []
+    end = 0
+    for kind, source, at in tokenize_with_comments(text):
+        normalized = source.rstrip("\r \t").replace("\r\n", "\n") if kind == "comment" else source
+        tokens.append(_Token(kind, normalized, at, text.count("\n", end, at)))
+        end = at + len(source)
+    return tokens
 
 
 def _short(element: _Element) -> bool:
