@@ -14,9 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from holdfast.audit_devices.delivery import Refused, Sender
-from holdfast.audit_devices.socket import write_timeout_s
-from holdfast.audit_devices.syslog import trusting
+from holdfast.audit_devices.common.delivery import Refused, Sender
+from holdfast.audit_devices.common.options import trusting, write_timeout_s
 from holdfast.common import http
 from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import Field, Text

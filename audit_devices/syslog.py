@@ -11,17 +11,16 @@ from __future__ import annotations
 import os
 import re
 import socket
-import ssl
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 
-from holdfast.audit_devices.delivery import Sender, Streams
-from holdfast.audit_devices.socket import Datagrams, host_and_port, write_timeout_s
-from holdfast.common.tls import client_context
+from holdfast.audit_devices.common.delivery import Sender
+from holdfast.audit_devices.common.options import host_and_port, trusting, write_timeout_s
+from holdfast.audit_devices.common.transports import Datagrams, Streams
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
 
 LOCAL_SOCKET = "unix:///dev/log"
 
@@ -110,16 +109,6 @@ class _Settings:
             opening |= {"ssl": trusting(self.ca_file), "server_hostname": self.host}
         streams = Streams(opening, lambda line: _counted(message(line)))
         return Sender(streams, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
-
-
-def trusting(ca_file: str) -> ssl.SSLContext:
-    """A TLS client that trusts the certificates in a file, or the system's. Raises FailedPrecondition."""
-    try:
-        context = client_context(cafile=ca_file or None)
-    except (OSError, ssl.SSLError):
-        raise FailedPrecondition("ca_file cannot be read on this node, or holds no certificate") from None
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    return context
 
 
 def _local(priority: int, tag: str) -> Callable[[bytes], bytes]:

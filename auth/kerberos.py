@@ -21,20 +21,12 @@ from typing import Any
 
 import msgspec
 
+from holdfast.auth.common.ldap_config import DIRECTORY, directory_of, directory_shown, directory_stays
+from holdfast.auth.common.ldap_renewal import account_facts, check_active, groups_now, noted
 from holdfast.auth.common.ldap_search import Directory, Person, look_up
 from holdfast.auth.common.policy_mappings import POLICIES, Entries, is_plain, policies_of
 from holdfast.auth.common.rejections import Refused, check_network, login_path
 from holdfast.auth.common.settings import Settings
-from holdfast.auth.ldap import (
-    DIRECTORY,
-    account_facts,
-    check_active,
-    directory_of,
-    directory_shown,
-    directory_stays,
-    groups_now,
-    noted,
-)
 from holdfast.common import gssapi
 from holdfast.core.plugin import (
     Base64,

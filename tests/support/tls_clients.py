@@ -22,7 +22,7 @@ import ldap3
 from cryptography import x509
 from support.client_certificates import Authority, Held
 
-from holdfast.audit_devices import syslog
+from holdfast.audit_devices.common.options import trusting
 from holdfast.auth.common import http_client, ldap_search
 from holdfast.cluster.seal.providers.azurekeyvault import AzureKeyVaultProvider
 from holdfast.cluster.seal.providers.contract import Binding
@@ -97,7 +97,7 @@ def _ldap_start_tls(port: int, ca: Path) -> None:
 def _audit_device(port: int, ca: Path) -> None:
     with (
         socket.create_connection(("127.0.0.1", port)) as plain,
-        syslog.trusting(str(ca)).wrap_socket(plain, server_hostname="127.0.0.1") as secure,
+        trusting(str(ca)).wrap_socket(plain, server_hostname="127.0.0.1") as secure,
     ):
         secure.sendall(b"entry")
         secure.recv(1)

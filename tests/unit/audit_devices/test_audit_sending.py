@@ -30,7 +30,7 @@ MAC = chain_mac(b"k" * 32)
 def _time_enough(monkeypatch: pytest.MonkeyPatch) -> None:
     """The machine may be busy."""
     for name in ("TIMEOUT_MS_DEFAULT", "TIMEOUT_MS_MAX"):
-        monkeypatch.setattr(f"holdfast.audit_devices.socket.{name}", 60_000)
+        monkeypatch.setattr(f"holdfast.audit_devices.common.options.{name}", 60_000)
 
 
 def chain(name: str = "node-1/aaaaaaaa/2026") -> Chain:

@@ -11,6 +11,7 @@ from support.samples import KEYTAB
 from holdfast.auth import kerberos, kubernetes, ldap, radius
 from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod
+from holdfast.auth.common import ldap_renewal
 from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.common.rejections import Refused
 from holdfast.auth.jwt.engine import JwtMethod
@@ -109,7 +110,7 @@ async def test_a_signed_token_is_held_against_the_role_as_it_is_now(change: dict
 
 async def test_a_directory_is_asked_again_who_is_in_which_group(monkeypatch: pytest.MonkeyPatch) -> None:
     def says(answer: Callable[[], Person | None]) -> None:
-        monkeypatch.setattr(ldap, "look_up", lambda *_: answer())
+        monkeypatch.setattr(ldap_renewal, "look_up", lambda *_: answer())
 
     monkeypatch.setattr(ldap, "recognise", lambda *_: Person("cn=ada", ("ops",)))
     monkeypatch.setattr(ldap, "canonical_name", lambda *_: "")

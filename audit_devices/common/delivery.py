@@ -10,7 +10,6 @@ entry counts as recorded when the transport says so, never when it stands in a q
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
 from collections import deque
 from collections.abc import Sequence
@@ -265,60 +264,3 @@ class Sender:
 def _end(batch: Sequence[_Entry], error: Exception | None) -> None:
     for entry in batch:
         entry.end(error)
-
-
-class Streams:
-    """A Transport over a stream of bytes. It knows that this machine's kernel has taken the lines, not more.
-
-    opening: the arguments of asyncio.open_connection or open_unix_connection (`path`). frame: a line as it is sent."""
-
-    def __init__(self, opening: dict[str, object], frame: Framing) -> None:
-        self._opening = opening
-        self._frame = frame
-        self._writer: asyncio.StreamWriter | None = None
-        self._watch: asyncio.Task[None] | None = None
-        self.acknowledges = False
-
-    async def connect(self) -> bool:
-        """See Transport."""
-        if self._writer is not None and self._watch is not None and not self._watch.done():
-            return False
-        await self.close()
-        opened = asyncio.open_unix_connection if "path" in self._opening else asyncio.open_connection
-        reader, self._writer = await opened(**self._opening)  # type: ignore[arg-type]
-        self._writer.transport.set_write_buffer_limits(high=0)  # what `drain` has let pass is with the kernel
-        self._watch = asyncio.create_task(_read_to_the_end(reader))
-        return True
-
-    async def send(self, lines: Sequence[bytes]) -> None:
-        """See Transport."""
-        assert self._writer is not None
-        self._writer.write(b"".join(self._frame(line) for line in lines))
-        await self._writer.drain()
-
-    async def close(self) -> None:
-        """See Transport."""
-        writer, watch, self._writer, self._watch = self._writer, self._watch, None, None
-        if watch is not None:
-            watch.cancel()
-            await asyncio.wait({watch})
-        if writer is not None:
-            if writer.transport.get_write_buffer_size():
-                writer.transport.abort()
-            writer.close()
-            with contextlib.suppress(OSError, TimeoutError):
-                async with asyncio.timeout(1.0):
-                    await writer.wait_closed()
-
-
-class Framing(Protocol):
-    """How a line is sent."""
-
-    def __call__(self, line: bytes, /) -> bytes: ...
-
-
-async def _read_to_the_end(reader: asyncio.StreamReader) -> None:
-    """End when the receiver ends the connection. It has nothing to say that would be read."""
-    with contextlib.suppress(OSError):
-        while await reader.read(65_536):
-            pass

@@ -1,0 +1,69 @@
+"""Checks an LDAP account at login and token renewal, for the `ldap` and `kerberos` auth methods."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import msgspec
+
+from holdfast.auth.common.ldap_search import Directory, Person, look_up
+from holdfast.auth.common.policy_mappings import (
+    Entry,
+    load,
+)
+from holdfast.auth.common.rejections import Refused
+from holdfast.core.plugin import (
+    HandlerContext,
+    StorageView,
+)
+from holdfast.proto.errors import Unavailable
+
+_ACCOUNT, _HAS_PASSWORD = "ldap_account", "ldap_has_password"
+"""Keys of `Login.known`, recorded for renewal: the canonical name, and whether the account had a password."""
+
+
+def account_facts(person: Person) -> dict[str, str]:
+    """Return what a renewal compares with the directory."""
+    facts = {_ACCOUNT: person.alias.lower(), _HAS_PASSWORD: "true" if person.has_password else ""}
+    return {name: value for name, value in facts.items() if value}
+
+
+def check_active(ctx: HandlerContext, person: Person) -> None:
+    """Raise Refused for an account that is disabled or has expired."""
+    if not _is_active(ctx, person):
+        raise Refused("the directory marks the account as disabled or expired")
+
+
+def _is_active(ctx: HandlerContext, person: Person) -> bool:
+    return not person.disabled and (person.expires is None or ctx.now.timestamp() < person.expires)
+
+
+async def noted(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
+    """The groups of somebody whom the directory knows, kept for renewals: in lower case, by which `groups/` has them,
+    and as they are spelled there, by which identity groups may have them."""
+    groups = tuple(sorted({one for group in found.groups for one in (group.lower(), group)}))
+    if await load(view, f"seen/{name}") != (seen := Entry(groups=groups)):
+        view.put(f"seen/{name}", msgspec.msgpack.encode(seen))
+    return groups
+
+
+async def groups_now(
+    ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None, known: Mapping[str, str]
+) -> tuple[str, ...] | None:
+    """Return the current groups of a token's holder, or those of the last login if the directory cannot be searched.
+
+    Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
+    account. known: holds the `account_facts` of the login."""
+    seen = await load(view, f"seen/{name}") if name else None
+    if seen is None or directory is None or not directory.searches:
+        return None if seen is None else seen.groups
+    try:
+        found: Person | None = await ctx.compute(look_up, directory, name)
+    except Unavailable:
+        return seen.groups
+    if found is None or not _is_active(ctx, found):
+        return None
+    facts = account_facts(found)
+    if any(fact in known and known[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
+        return None
+    return await noted(view, name, found)
