@@ -159,7 +159,9 @@ class Parts:
         proposing = MeasuredConsensus(self._raft, self._metrics, runtime)
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
-        self._replication = Replicating(config, self._raft, self._network, proposing, self._metrics, runtime)
+        self._replication = Replicating(
+            config, self._raft, self._network, proposing, self._barrier, self._metrics, runtime
+        )
         self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
 
     def _plan_leader_work(self) -> None:

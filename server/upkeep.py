@@ -41,6 +41,7 @@ class Upkeep:
             barrier=barrier,
             runtime=runtime,
             secondary=replication.is_secondary,
+            check_side_effects=replication.fence.check_side_effects,
         )
         self._housekeeper = Housekeeper(consensus, barrier=barrier, runtime=runtime, secondary=replication.is_secondary)
         self._namespaces = replication.own_namespaces(consensus, barrier)
@@ -52,6 +53,7 @@ class Upkeep:
             runtime=runtime,
             observer=metrics,
             rate_per_s=revocations_per_s,
+            check_side_effects=replication.fence.check_side_effects,
         )
 
     def loops(self, loop: Callable[..., LeaderLoop]) -> Sequence[LeaderLoop]:
@@ -64,5 +66,6 @@ class Upkeep:
             loop("periodic work", own(self._periodic.turn)),
             loop("namespaces", self._namespaces),
             loop("path filters", self._filters.step),
+            loop("promotion readiness", self._replication.readiness.step),
             loop("leases", own(self.leases.turn), rest=self.leases.rest),
         )

@@ -97,8 +97,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Secondary(msgspec.Struct, frozen=True, kw_only=True):
-    """A secondary as its primary knows it. since_ms: Unix time in milliseconds. heirs: its own secondaries for disaster
-    recovery, of which one may take its place."""
+    """A secondary as its primary knows it. since_ms: when it joined, in Unix milliseconds. heirs: its own secondaries
+    for disaster recovery, of which one may take its place."""
 
     id: str
     site: Site
@@ -156,7 +156,8 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     announce_to: of a primary: the ids of the secondaries that have not heard yet that it was promoted.
     siblings: of a secondary: the others of its primary, which are its own once it is promoted.
     stop_writes_after_s: after how long without a secondary the primary takes no writes; 0 for never. A secondary keeps
-        what its primary said.
+        what its primary said, and applies it when it is promoted.
+    awaiting_secondary: of a primary: no secondary has caught up since the promotion, so writes do not require one.
     superseded: see there.
     promoting: of a secondary: it goes back to the state before a copy, and is a primary then.
     requests_since_ms: from which cluster time on it knows all requests that took effect; 0: since ever. An earlier one
@@ -179,6 +180,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     promoting: bool = False
     requests_since_ms: int = 0
     upstream: Standing | None = None
+    awaiting_secondary: bool = False
 
     @property
     def following(self) -> Standing | None:

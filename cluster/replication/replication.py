@@ -19,6 +19,7 @@ from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.deletions import DeletionJournal
 from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
+from holdfast.cluster.replication.fencing import Fence
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import Filter, Mode, Role, Site, Standing
 from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePrimary
@@ -69,6 +70,7 @@ class Replication:
         self.total = ReplicatedTotal(raft)
         self.canaries = Canaries(raft, self.standings, runtime)
         self.source = Source(raft, self.standings, self.canaries, self.total, self.site, runtime)
+        self.fence = Fence(self.standings, self.source, runtime)
         self.receiver = Receiver(raft, network, self.standings, self.total, runtime)
         self.reporter = Reporter(raft, self.receiver, self.standings, self.site, self._reported, runtime)
         self.transitions = Transitions(raft, self.standings, self.receiver, self.reporter, runtime)
@@ -167,16 +169,7 @@ class Replication:
             self.refuse()
         if self.standings.secondary and KEYRING_KEY in batch.written:
             raise Unavailable("the key of the data is replaced at the primary")
-        if (
-            standing.role is Role.PRIMARY
-            and standing.stop_writes_after_s
-            and self.alone_s() > standing.stop_writes_after_s
-        ):
-            raise Unavailable(
-                "this primary was told to take no writes unless a secondary has all that is older than"
-                f" {standing.stop_writes_after_s} s, and none is known to have it: see"
-                " `holdfast operator replication status`, on both sides"
-            )
+        self.fence.check_writes()
 
     def check_retry(self, age_ms: int) -> None:
         """Raise FailedPrecondition for a request that was sent first so long ago, if this cluster may not know whether
@@ -189,14 +182,6 @@ class Replication:
                 "the first attempt was at another cluster, before this one had all of its writes, so whether it took"
                 " effect is not known here: look whether it did, then send it under a new request id"
             )
-
-    def alone_s(self) -> float:
-        """How old the newest state is that a secondary is known to have; one that has everything, if there is any."""
-        standing = self.standings.current
-        known = () if standing is None else standing.own_replicas() or standing.secondaries
-        reports = (self.source.heard.get(one.id) for one in known)
-        heard = max((one.safe_s for one in reports if one is not None), default=0.0)
-        return self._runtime.monotonic() - heard
 
     # What follows from changes
 
@@ -262,6 +247,8 @@ class Replication:
                 heard = self.source.heard.get(secondary.id)
                 if heard is not None:
                     await self.transitions.secondary_says(secondary.id, heard.report.site, heard.report.heirs)
+            if standing.awaiting_secondary and self.fence.alone_s() < standing.stop_writes_after_s / 2:
+                await self.transitions.secondary_caught_up()
         return ANNOUNCED_EVERY_S
 
     async def _announce(self, standing: Standing, name: str) -> bool:
@@ -269,6 +256,9 @@ class Replication:
         told = next((one for one in standing.secondaries if one.id == name), None)
         if told is None:
             return True  # it has come back by a token of its own
+        heard = self.source.heard.get(name)
+        if heard is not None and any(one.id == standing.epoch.id for one in heard.report.epochs):
+            return True
         history = epochs.for_announcement(standing.epochs)
         message = wire.Supersede(epochs=history, site=self.site(), secondary=told.id, mode=told.mode)
         way = RemotePrimary(self._network, told.site, self._runtime.rng)

@@ -56,7 +56,8 @@ class Reporter:
         current, standing, primary = self._standings.current, self._standings.following, self._receiver.primary
         now_s = self._runtime.monotonic()
         if current is None or standing is None or primary is None:
-            self._last_s = now_s  # another node may have reported until now
+            if standing is None or standing.primary is not None or not self._raft.reign():
+                self._last_s = now_s  # another node may have reported until now
             self._stamps.clear()
             await self.stop()
             return EVERY_S
@@ -116,7 +117,10 @@ class Reporter:
     def silence(self, seconds: float) -> float:
         """Report nothing from now on, so that the primary stops taking writes. Returns how long to wait until nothing
         that was reported is younger than `seconds`."""
-        now_s = self._runtime.monotonic()
-        left_s = max(0.0, seconds - (now_s - self._last_s))
-        self._silent_until_s = now_s + left_s + SILENT_LONGER_S
+        left_s = self.wait_s(seconds)
+        self._silent_until_s = self._runtime.monotonic() + left_s + SILENT_LONGER_S
         return left_s
+
+    def wait_s(self, seconds: float) -> float:
+        """Return how long it takes until the latest report is `seconds` old."""
+        return max(0.0, seconds - (self._runtime.monotonic() - self._last_s))

@@ -47,11 +47,12 @@ _log = structlog.stdlib.get_logger(__name__)
 @dataclass(frozen=True)
 class Heard:
     """The latest report of a secondary. at_s: when it came. safe_s: what had been written by then is known to be there,
-    and to stay there if it is promoted."""
+    and to stay there if it is promoted. contact_s: the time of the latest response that it has confirmed."""
 
     report: wire.Report
     at_s: float
     safe_s: float
+    contact_s: float
 
 
 class Source:
@@ -217,7 +218,10 @@ class Source:
         if asked.index and asked.lag_ms >= 0:
             safe_s = max(safe_s, min(asked.echo, now_s) - asked.lag_ms / 1000)
         self._canaries.reported(asked.secondary, asked.canary)
-        self.heard[asked.secondary] = Heard(asked, now_s, safe_s)
+        contact_s = float("-inf") if before is None else before.contact_s
+        if asked.echo:
+            contact_s = max(contact_s, min(asked.echo, now_s))
+        self.heard[asked.secondary] = Heard(asked, now_s, safe_s, contact_s)
         return wire.encode(
             wire.Reported(
                 stamp=now_s,
@@ -264,6 +268,9 @@ class Source:
         ):
             # The secondary learns of the promotion with its next report, and retains its data before it copies.
             raise Unavailable("this cluster now follows a promoted cluster: the copy starts after the next report")
+        if standing.stop_writes_after_s and secondary.id in standing.announce_to:
+            # With this epoch's data it could be promoted, and the fence does not count it yet.
+            raise Unavailable("the primary has not yet recorded that this secondary follows it: wait a few seconds")
         if self._raft.state.applied.index < index:
             raise Unavailable("this node has not come as far yet: ask another one")
         if not self._standings.whole:

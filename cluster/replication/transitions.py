@@ -12,6 +12,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs, undo, unsent, wire
 from holdfast.cluster.replication.epochs import Fork, Verdict
 from holdfast.cluster.replication.extent import FIRST_KEYS
+from holdfast.cluster.replication.fencing import promotion_delay_s
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import (
     BOOKMARK_KEY,
@@ -39,13 +40,11 @@ from holdfast.proto.errors import (
     Unavailable,
 )
 from holdfast.storage.batch import Batch, Put, Replicated
+from holdfast.storage.feature_level import FeatureLevel
 
 EPOCH_REVISIONS = 2**32
 """How far a promotion lifts revisions: what the old primary goes on to write, not knowing of it, never has a revision
 that a record has here, by which two readings would pass for one."""
-
-CLOCK_MARGIN = 1.25
-"""How much longer a promotion waits than the old primary may go on alone: their clocks may differ in speed."""
 
 OUTWAIT_S_MAX = 25.0
 """For how long a promotion waits itself; nobody waits for an answer much longer."""
@@ -149,11 +148,14 @@ class Transitions(Secondaries):
             requests_since_ms=self._raft.cluster_time_ms,
             upstream=upstream,
         )
-        before = self._standings.current
+        before, following = self._standings.current, self._standings.following
+        if following is not None:  # until the new primary has said otherwise
+            standing = replace(standing, stop_writes_after_s=following.stop_writes_after_s)
         if before is not None and self._keeps_replicas(mode):
             standing = Standing(
                 role=Role.PRIMARY, epochs=before.epochs, secondaries=before.own_replicas(), upstream=standing
             )
+            standing = self._with_fence(standing, before.stop_writes_after_s)
         fence = self._fence(mode)
         puts = {put.key: put for put in (*fence.puts, *taken_over.puts)}
         restored_at = self._raft.state.restored_at
@@ -244,16 +246,37 @@ class Transitions(Secondaries):
             requests_since_ms=self._raft.cluster_time_ms if since_ms is None else since_ms,
             upstream=part.upstream,
         )
+        made = self._with_fence(made, part.stop_writes_after_s or standing.stop_writes_after_s)
         state = self._raft.state
         above = Replicated((), state.last_revision + EPOCH_REVISIONS, state.restored_at)
         stored = await self._store(made, Batch(deletes=(BOOKMARK_KEY,), replicated=above))
         _log.warning("replication_promoted", epoch=made.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
 
+    def _with_fence(self, primary: Standing, stop_writes_after_s: int) -> Standing:
+        """Return a new primary's standing with the setting it inherits. A 0.2.0 leader would then accept no writes
+        until a secondary follows, so this needs the feature level."""
+        if not stop_writes_after_s or self._raft.state.feature_level < FeatureLevel.V0_3:
+            return primary
+        return replace(primary, stop_writes_after_s=stop_writes_after_s, awaiting_secondary=True)
+
+    async def secondary_caught_up(self) -> None:
+        """Require a current secondary for writes from now on."""
+        await self._store(replace(self._primary(), awaiting_secondary=False))
+
+    def promotion_wait_s(self, mode: Mode) -> float:
+        """Return how long a promotion would wait for the old primary to stop. Raises FailedPrecondition unless this
+        cluster is a secondary of that kind."""
+        return self._reporter.wait_s(promotion_delay_s(self._secondary(mode)[1].stop_writes_after_s))
+
+    def may_have_gaps(self, mode: Mode) -> bool:
+        """Return whether a filter may have excluded data from this secondary."""
+        bookmark = self._receiver.current
+        return mode is Mode.PERFORMANCE and (bookmark is None or not bookmark.digest or bool(bookmark.extent))
+
     async def _gaps(self, mode: Mode) -> tuple[bytes, ...]:
         """The key prefixes that a filter may have excluded from this secondary."""
-        bookmark = self._receiver.current
-        if mode is Mode.DR or (bookmark is not None and bookmark.digest and not bookmark.extent):
+        if not self.may_have_gaps(mode):
             return ()
         try:
             return epochs.ALL_SHARED if self.find_gaps is None else await self.find_gaps()
@@ -276,7 +299,7 @@ class Transitions(Secondaries):
     async def _outwait(self, standing: Standing) -> None:
         """Wait until the old primary takes no writes any more, where it was to stop without this secondary."""
         if standing.stop_writes_after_s:
-            left_s = self._reporter.silence(standing.stop_writes_after_s * CLOCK_MARGIN)
+            left_s = self._reporter.silence(promotion_delay_s(standing.stop_writes_after_s))
             if left_s > OUTWAIT_S_MAX:
                 raise Unavailable(
                     f"the old primary may take writes for another {left_s:.0f} s, which would be lost: promote this"
@@ -310,6 +333,7 @@ class Transitions(Secondaries):
             epochs=part.epochs,
             superseded=Superseded(site=site, secondary_id=name, epochs=tuple(theirs), after=after, mode=mode),
             secondaries=part.own_replicas() if mode is Mode.PERFORMANCE else (),
+            stop_writes_after_s=part.stop_writes_after_s,
             upstream=part.upstream,
         )
         made = replace(standing, upstream=ended) if part is standing.upstream else ended
@@ -356,7 +380,10 @@ class Transitions(Secondaries):
     async def announced(self, names: Sequence[str]) -> None:
         """Secondaries know that this cluster was promoted."""
         standing = self._primary()
-        await self._store(replace(standing, announce_to=tuple(one for one in standing.announce_to if one not in names)))
+        now_ms = self._runtime.now_ms()
+        secondaries = tuple(replace(one, since_ms=now_ms) if one.id in names else one for one in standing.secondaries)
+        announce_to = tuple(one for one in standing.announce_to if one not in names)
+        await self._store(replace(standing, secondaries=secondaries, announce_to=announce_to))
 
     async def primary_says(self, said: wire.Reported) -> None:
         """The primary has other nodes, epochs, secondaries, or another rule about writes, than was known."""

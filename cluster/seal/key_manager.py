@@ -74,7 +74,7 @@ class KeyManager:
             self.seen = None  # the primary rotates the keys of all clusters
             policy = await self._secondary_policy()
             return _pause_s(await self.retirement.step(policy), policy)
-        policy = await key_policy.load(Transaction(self._consensus, self._seal.barrier))
+        policy = await self._primary_policy()
         if await went_back(self._consensus, self._seal.barrier):
             why, reserved = "restore", 0
         elif await promoted(self._consensus, standing):
@@ -101,6 +101,13 @@ class KeyManager:
             assert fence is not None, "the keyring of an unsealed node is stored"
             batch = Batch(puts=(Put(PUBLIC_KEY, self._seal.with_root_key(public_key)),), preconditions=(fence,))
             await self._consensus.propose(batch, timeout_s=rotation.TIMEOUT_S)
+
+    async def _primary_policy(self) -> KeyPolicy:
+        transaction = Transaction(self._consensus, self._seal.barrier)
+        await key_policy.migrate(transaction)
+        if transaction.writes:
+            await self._consensus.propose(transaction.batch(), timeout_s=rotation.TIMEOUT_S)
+        return await key_policy.load(transaction)
 
     async def _secondary_policy(self) -> KeyPolicy:
         """The policy, or the default if an earlier release has lost its key; the sweep then reports the record."""

@@ -8,9 +8,14 @@ from holdfast.cluster.seal.usage import BLOCK
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage import envelope
 from holdfast.storage.decoding import decode_after_format, encode_after_format
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 PATH = "cluster/keys/policy"
+"""Where the policy is stored at feature level 1. It is not replicated."""
+
+SHARED_PATH = "shared/core/key-policy"
+"""Where it is stored from feature level 2 on, so that it survives a failover."""
 
 INTERVAL_S_MIN = 3600
 ENCRYPTIONS_MIN = 4 * BLOCK
@@ -35,20 +40,28 @@ class KeyPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 async def load(transaction: Transaction) -> KeyPolicy:
     """The policy in force. Raises Corruption."""
-    stored = await transaction.get(PATH)
+    stored = await transaction.get(SHARED_PATH) or await transaction.get(PATH)
     if stored is None:
         return KeyPolicy()
     return decode_after_format(stored, KeyPolicy, "the key policy")
 
 
-def store(transaction: Transaction, policy: KeyPolicy) -> None:
+async def store(transaction: Transaction, policy: KeyPolicy) -> None:
     """Have the transaction store a policy. Raises InvalidArgument when a number is out of range."""
     if policy.interval_s and not INTERVAL_S_MIN <= policy.interval_s < 2**40:
         raise InvalidArgument("the interval is at least one hour, or 0 for no rotation by age", field="interval")
     _check(policy.max_encryptions, ENCRYPTIONS_MIN, envelope.ENCRYPTIONS_PER_TERM_MAX, "max_encryptions")
     _check(policy.rate, 1, RATE_MAX, "rate")
     _check(policy.keep_terms, 1, KEEP_TERMS_MAX, "keep_terms")
-    transaction.put(PATH, encode_after_format(policy))
+    shared = await transaction.feature_level() >= FeatureLevel.V0_3
+    transaction.put(SHARED_PATH if shared else PATH, encode_after_format(policy))
+
+
+async def migrate(transaction: Transaction) -> None:
+    """Move a policy that was stored at feature level 1 to the replicated path, if the level allows it."""
+    if await transaction.get(PATH) is not None and await transaction.feature_level() >= FeatureLevel.V0_3:
+        await store(transaction, await load(transaction))
+        transaction.delete(PATH)
 
 
 def _check(number: int, least: int, most: int, field: str) -> None:

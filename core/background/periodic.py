@@ -53,6 +53,7 @@ class PeriodicWork:
     engines, methods: the secrets engines and auth methods, by type.
     barrier: returns the open barrier; raises Sealed.
     secondary: returns whether this cluster is a replication secondary, which runs tasks only for local mounts.
+    check_side_effects: raises Unavailable while this cluster must not change external systems.
     """
 
     def __init__(
@@ -64,6 +65,7 @@ class PeriodicWork:
         barrier: Callable[[], Barrier],
         runtime: Runtime,
         secondary: Callable[[], bool] = lambda: False,
+        check_side_effects: Callable[[], None] = lambda: None,
     ) -> None:
         self._consensus = consensus
         known = ((Kind.SECRET, engines), (Kind.AUTH, methods))
@@ -75,6 +77,7 @@ class PeriodicWork:
         }
         self._barrier = barrier
         self._secondary = secondary
+        self._check_side_effects = check_side_effects
         self._runtime = runtime
         self._workers = WorkerPool()
         self._schedules: dict[str, _Schedule] = {}
@@ -97,7 +100,10 @@ class PeriodicWork:
         due = await self._next()
         if due is None:
             return False
-        await self._run_with_backoff(*due)
+        self._check_side_effects()
+        scope, mount = due
+        if mount.local or not self._secondary():  # it may have been queued while this cluster was the primary
+            await self._run_with_backoff(scope, mount)
         return True
 
     async def _next(self) -> tuple[Scope, Mount] | None:

@@ -20,9 +20,18 @@ class EngineFailed(Exception):
 
 
 class Calling:
-    """See the module. engines: by type. random_bytes: cryptographically secure."""
+    """See the module. engines: by type. random_bytes: cryptographically secure.
 
-    def __init__(self, engines: Mapping[str, Engine], random_bytes: Callable[[int], bytes]) -> None:
+    check_side_effects: raises Unavailable while this cluster must not change external systems. That error is passed on,
+    and does not count as a failure of the engine."""
+
+    def __init__(
+        self,
+        engines: Mapping[str, Engine],
+        random_bytes: Callable[[int], bytes],
+        check_side_effects: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._check_side_effects = check_side_effects
         self._engines = engines
         self._random_bytes = random_bytes
 
@@ -83,6 +92,7 @@ class Calling:
         )
 
     async def _call(self, function: Any, context: Any, txn: Transaction, entry: LeaseEntry) -> Any:
+        self._check_side_effects()
         try:
             async with asyncio.timeout(LEASE_CALL_S):
                 return await function(context, txn.view(entry.mount_view))

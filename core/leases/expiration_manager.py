@@ -90,10 +90,18 @@ class ExpirationManager:
         observer: Observer,
         grace_s: float = GRACE_S,
         rate_per_s: float = RATE_PER_S,
+        check_side_effects: Callable[[], None] = lambda: None,
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
-        self._revoking = Revoking(consensus, barrier=barrier, engines=engines, runtime=runtime, outcomes=observer)
+        self._revoking = Revoking(
+            consensus,
+            barrier=barrier,
+            engines=engines,
+            runtime=runtime,
+            outcomes=observer,
+            check_side_effects=check_side_effects,
+        )
         self._runtime = runtime
         self._observer = observer
         self._grace_s = grace_s

@@ -71,10 +71,11 @@ class Revoking:
         engines: Mapping[str, Engine],
         runtime: Runtime,
         outcomes: Outcomes,
+        check_side_effects: Callable[[], None],
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
-        self._calling = Calling(engines, runtime.random_bytes)
+        self._calling = Calling(engines, runtime.random_bytes, check_side_effects)
         self._runtime = runtime
         self._outcomes = outcomes
 

@@ -44,13 +44,15 @@ class Layout:
 
     mount_containers: the prefix of each namespace's mounts, by the namespace's path.
     dropping: the prefixes of removed mounts and namespaces whose records are still being deleted.
-    revision: of the latest change to a table."""
+    revision: of the latest change to a table.
+    loaded: the paths of the namespaces whose mount table this cluster has."""
 
     targets: tuple[Target, ...]
     namespace_container: bytes
     mount_containers: dict[str, bytes]
     dropping: frozenset[bytes]
     revision: int
+    loaded: frozenset[str]
 
     def paths_of(self, prefixes: Collection[bytes]) -> list[str]:
         """Return the present paths of the targets with these prefixes."""
@@ -62,6 +64,7 @@ async def load_layout(txn: Transaction) -> Layout:
     namespaces, namespace_container = await stored_namespaces(txn), txn.physical(_NAMESPACES)
     targets: list[Target] = []
     containers: dict[str, bytes] = {}
+    loaded: set[str] = set()
     dropping = list(namespaces.dropping)
     for path in ("", *namespaces.by_path):
         scope = namespaces.scope(path) or ROOT
@@ -73,11 +76,18 @@ async def load_layout(txn: Transaction) -> Layout:
         if record is None:
             continue  # a filter excluded the namespace from this cluster before it was promoted
         table = MountTable.decode(record)
+        loaded.add(path)
         dropping += table.dropping
         for name, mount in table.mounts.items():
             targets.append(Target(path + name, txn.physical(mount.records(scope)), containers[path], mount))
-    revision = max(txn.revisions.values())
-    return Layout(tuple(targets), namespace_container, containers, frozenset(map(txn.physical, dropping)), revision)
+    return Layout(
+        targets=tuple(targets),
+        namespace_container=namespace_container,
+        mount_containers=containers,
+        dropping=frozenset(map(txn.physical, dropping)),
+        revision=max(txn.revisions.values()),
+        loaded=frozenset(loaded),
+    )
 
 
 def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:

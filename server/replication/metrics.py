@@ -11,6 +11,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.records import Role
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
+from holdfast.server.replication.readiness import Readiness
 from holdfast.server.replication.status import SILENT_S
 
 _BY = ["secondary"]
@@ -19,8 +20,9 @@ _BY = ["secondary"]
 class ReplicationCollector(Collector):
     """Read off the node at each scrape. A cluster that does not replicate shows nothing."""
 
-    def __init__(self, replication: Replication, raft: RaftNode, runtime: Runtime) -> None:
+    def __init__(self, replication: Replication, readiness: Readiness, raft: RaftNode, runtime: Runtime) -> None:
         self._replication = replication
+        self._readiness = readiness
         self._raft = raft
         self._runtime = runtime
 
@@ -81,14 +83,17 @@ class ReplicationCollector(Collector):
         gauges: list[tuple[str, str, float]] = [
             (
                 "whole",
-                "1 when the state is of one moment, so that the cluster can be promoted.",
-                bool(bookmark and bookmark.whole),
+                "1 when the cluster can be promoted: copied, unsealed and checked.",
+                not self._readiness.problems(),
             ),
             ("lag_entries", "How many entries of the primary's log are missing.", max(0, progress.head - index)),
             ("copying", "1 while a copy is under way.", progress.state == "copying"),
         ]
         if progress.current_s > float("-inf"):
             gauges.append(("lag_seconds", "How old the state is that this cluster has at least.", receiver.lag_s))
+        if (result := self._readiness.result) is not None:
+            gauges.append(("check_passed", "1 when the latest readiness check passed.", not result.problems))
+            gauges.append(("check_timestamp_seconds", "When the latest readiness check ended.", result.checked_at))
         for name, text, number in gauges:
             yield GaugeMetricFamily(f"holdfast_replication_{name}", text, value=float(number))
         for name, text, number in (

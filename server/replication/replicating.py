@@ -25,6 +25,7 @@ from holdfast.server.config import NodeConfig
 from holdfast.server.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.metrics import ReplicationCollector
+from holdfast.server.replication.readiness import Readiness
 from holdfast.server.sys.replication import ReplicationPaths
 from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
 from holdfast.server.telemetry.metrics import Metrics
@@ -49,6 +50,7 @@ class Replicating(Replication):
         raft: RaftNode,
         network: PeerNetwork,
         proposing: MeasuredConsensus,
+        barrier: Callable[[], Barrier],
         metrics: Metrics,
         runtime: Runtime,
     ) -> None:
@@ -64,7 +66,8 @@ class Replicating(Replication):
         self._members = network
         serve_supported_level(network)
         self._proposing = proposing
-        metrics.add_collector(ReplicationCollector(self, raft, runtime))
+        self.readiness = Readiness(self, raft, barrier, runtime)
+        metrics.add_collector(ReplicationCollector(self, self.readiness, raft, runtime))
 
     async def check_members(self) -> int:
         """Return the highest feature level that all members support. Raise FailedPrecondition if a member does not
@@ -115,6 +118,7 @@ class Replicating(Replication):
         """What the core mounts beside `sys/`."""
         paths = ReplicationPaths(
             self,
+            readiness=self.readiness,
             raft=self._raft,
             consensus=self._proposing,
             seal=seal,

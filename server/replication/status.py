@@ -12,6 +12,8 @@ from holdfast.cluster.replication.records import Mode, Role, Secondary, Site, St
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import rfc3339_of
+from holdfast.proto.errors import Unavailable
+from holdfast.server.replication.readiness import Readiness
 
 SILENT_S = 10.0
 """A secondary reports once a second: after so long it counts as disconnected."""
@@ -21,7 +23,7 @@ _STATES = {"following": "stream-wals", "copying": "merkle-sync"}
 
 
 def status_of(
-    replication: Replication, consensus: ConsensusStatus, runtime: Runtime, mode: Mode = Mode.DR
+    replication: Replication, readiness: Readiness, consensus: ConsensusStatus, runtime: Runtime, mode: Mode = Mode.DR
 ) -> dict[str, Any]:
     """This cluster's part, as its leader knows it, as far as it is about secondaries of a kind. Members that Vault has
     are named as there."""
@@ -46,7 +48,17 @@ def status_of(
         known["merkle_root"] = replication.total.now().hex()
     if standing.role is Role.PRIMARY:
         return known | _primary(replication, standing, mode, consensus, runtime)
-    return known | _secondary(replication, standing, runtime)
+    return known | _secondary(replication, standing, runtime) | _readiness(readiness)
+
+
+def _readiness(readiness: Readiness) -> dict[str, Any]:
+    problems, result = readiness.problems(), readiness.result
+    return {
+        "whole": not problems,
+        "copied": readiness.copied,
+        "problems": list(problems),
+        "last_check": None if result is None else rfc3339_of(result.checked_at),
+    }
 
 
 def _primary(
@@ -62,8 +74,17 @@ def _primary(
         "secondaries": shown,
         "invited": [one.id for one in standing.invitations if one.expires_ms > runtime.now_ms()],
         "superseding": ", ".join(standing.announce_to),
+        "fenced": _is_fenced(replication),
         "sent_bytes": replication.source.sent_bytes,
     }
+
+
+def _is_fenced(replication: Replication) -> bool:
+    try:
+        replication.fence.check_writes()
+    except Unavailable:
+        return True
+    return False
 
 
 def _shown(
@@ -132,7 +153,6 @@ def _secondary(replication: Replication, standing: Standing, runtime: Runtime) -
         "last_index": index,
         "lag_entries": max(0, progress.head - index),
         "lag_ms": round(receiver.lag_s * 1000) if progress.current_s > float("-inf") else None,
-        "whole": bookmark is not None and bookmark.whole and bookmark.epoch == standing.epoch.id,
         "records_received": progress.received,
         "ranges_compared": progress.compared,
         "compared_at_index": progress.checked_at,

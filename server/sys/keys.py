@@ -306,7 +306,7 @@ class KeyPaths:
         changes = {names.get(name, name): value for name, value in given.items()}
         transaction = Transaction(self._consensus, self._seal.barrier)
         policy = await key_policy.load(transaction)
-        key_policy.store(transaction, msgspec.structs.replace(policy, **changes))
+        await key_policy.store(transaction, msgspec.structs.replace(policy, **changes))
         outcome = await self._consensus.propose(transaction.batch(), timeout_s=reliable_commit.ATTEMPT_TIMEOUT_S)
         if not isinstance(outcome, Applied):
             raise Conflict("the rotation settings were changed concurrently: read them and retry")

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 import msgspec
-import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
@@ -38,6 +37,8 @@ from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.operation_token import CEREMONY_PATH, OperationTokens
+from holdfast.server.replication.promotion import Promoter
+from holdfast.server.replication.readiness import Readiness
 from holdfast.server.replication.revocation import revoke_secondary
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.server.replication.status import status_of
@@ -75,7 +76,10 @@ _ENABLE = _PRIMARY | {
 }
 _OPERATION = Text("The token that the holders of this cluster's shares made.", required=True, secret=True)
 _OPERATION_ONLY = {"dr_operation_token": _OPERATION}
-_FORCE = {"force": Boolean("Whether to do it although some records may be older than others.", default=False)}
+_PROMOTE = {
+    "force": Boolean("Promote even if the data is from an earlier primary or failed the check.", default=False),
+    "dry_run": Boolean("Change nothing, and respond as promote-dry-run does.", default=False),
+}
 _FILTER = {
     "mode": Text("deny, for paths that are not sent; or allow, where no other mount or namespace is.", required=True),
     "paths": Texts("Mounts and namespaces, such as secret/ or team-1/."),
@@ -83,8 +87,6 @@ _FILTER = {
 STOP_WRITES_S_MIN = 10
 
 _CONFIG = {"stop_writes_after": Duration("After how long without a secondary no writes are taken; 0 for never.")}
-
-_log = structlog.stdlib.get_logger(__name__)
 
 
 class ReplicationPaths:
@@ -94,6 +96,7 @@ class ReplicationPaths:
         self,
         replication: Replication,
         *,
+        readiness: Readiness,
         raft: RaftNode,
         consensus: Consensus,
         seal: SealManager,
@@ -103,6 +106,8 @@ class ReplicationPaths:
         runtime: Runtime,
     ) -> None:
         self._replication = replication
+        self._readiness = readiness
+        self._promoter = Promoter(replication, readiness, raft, lambda: seal.barrier)
         self._raft = raft
         self._consensus = consensus
         self._seal = seal
@@ -193,8 +198,15 @@ class ReplicationPaths:
             return [
                 PathSpec(
                     f"{mode}/secondary/promote",
-                    change(self._promote, "Be the primary.", given | _FORCE, guard=guard),
+                    change(self._promote, "Be the primary.", given | _PROMOTE, guard=guard),
                     "A secondary.",
+                    sudo=sudo,
+                ),
+                # A separate path, because 0.2.0 would ignore an unknown `dry_run` parameter and promote.
+                PathSpec(
+                    f"{mode}/secondary/promote-dry-run",
+                    change(self._dry_run, "Check whether a promotion would work.", given, guard=guard),
+                    "Decrypts every record, loads the mount tables and reports what a promotion would leave behind.",
                     sudo=sudo,
                 ),
                 PathSpec(
@@ -263,7 +275,7 @@ class ReplicationPaths:
         ]
 
     async def _status(self, ctx: ActionContext) -> Response:
-        both = {mode.value: status_of(self._replication, self._raft.status(), self._runtime, mode) for mode in Mode}
+        both = {mode.value: self._status_of(mode) for mode in Mode}
         asked = ctx.request.path.removesuffix("/status").rpartition("/")[2]
         return Response(data=both.get(asked, both))
 
@@ -295,7 +307,7 @@ class ReplicationPaths:
                     field="stop_writes_after",
                 )
             await self._replication.transitions.stop_writes_after(after_s)
-        return Response(data=status_of(self._replication, self._raft.status(), self._runtime))
+        return Response(data=self._status_of(Mode.DR))
 
     async def _invite(self, ctx: ActionContext) -> Response:
         ttl_s = min(ctx.data["ttl"] or TTL_S_DEFAULT, TTL_S_MAX)
@@ -381,14 +393,18 @@ class ReplicationPaths:
         return actual
 
     async def _promote(self, ctx: ActionContext) -> Response:
+        if ctx.data["dry_run"]:
+            return await self._dry_run(ctx)
         mode = await self._check_operation(ctx)
-        standing = await self._replication.transitions.promote(mode, force=ctx.data["force"])
-        response, promotion = self._changed("promoted", standing, mode), standing.epoch.promotion
-        if promotion is not None and promotion.gaps:
-            gaps = await find_gaps(self._consensus, self._seal.barrier)
-            _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
-            response = msgspec.structs.replace(response, warnings=(*response.warnings, gaps.warning()))
-        return response
+        standing, warnings = await self._promoter.promote(mode, force=ctx.data["force"])
+        return msgspec.structs.replace(self._changed("promoted", standing, mode), warnings=warnings)
+
+    async def _dry_run(self, ctx: ActionContext) -> Response:
+        mode = await self._check_operation(ctx)
+        report, warnings = await self._promoter.dry_run(mode)
+        status = self._status_of(mode)
+        lag = {name: status[name] for name in ("lag_entries", "lag_ms", "last_contact")}
+        return Response(data=report | lag, warnings=warnings)
 
     async def _gap_prefixes(self) -> tuple[bytes, ...]:
         return (await find_gaps(self._consensus, self._seal.barrier)).prefixes
@@ -413,9 +429,12 @@ class ReplicationPaths:
         self._event("replication_disabled")
         return Response()
 
+    def _status_of(self, mode: Mode) -> dict[str, Any]:
+        return status_of(self._replication, self._readiness, self._raft.status(), self._runtime, mode)
+
     def _changed(self, event: str, standing: Standing, mode: Mode = Mode.DR) -> Response:
         self._event(f"replication_{event}", epoch=standing.epoch.number)
-        return Response(data=status_of(self._replication, self._raft.status(), self._runtime, mode))
+        return Response(data=self._status_of(mode))
 
 
 def _mode(ctx: ActionContext) -> Mode:

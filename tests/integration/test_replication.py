@@ -102,6 +102,11 @@ def test_a_performance_secondary_serves_under_its_own_tokens_and_passes_writes_o
                 return True
 
         eventually(gone, "what is filtered out is gone")
+        with pytest.raises(errors.FailedPrecondition, match="paths filter"):
+            here.logical.delete("sys/mounts/hidden")
+        report = here.logical.write(f"{base}/secondary/promote", {"dry_run": True}).data
+        assert report["promotable"]
+        assert "hidden/" in report["missing_paths"]
         there.logical.delete(f"{base}/primary/paths-filter/rome")
 
 
@@ -155,7 +160,7 @@ def test_a_secondary_is_promoted_by_the_commands_of_the_page_and_the_old_primary
         client.kv.get("myapp/db")
     with paris.cluster.client(token=london.token) as client:
         assert client.sys.health().state == "dr_secondary"
-        paste("otp=" + failover)
+        assert "Records Checked" in paste("otp=" + failover)
         assert client.kv.get("myapp/db").data == {"password": "2"}
         client.kv.put("myapp/db", {"password": "3"})
         eventually(lambda: status(london)["mode"] == "secondary" and status(london)["whole"], "london follows")

@@ -18,6 +18,11 @@ def chains(name: str) -> str:
     return f"tests/unit/replication/test_replication_chains.py::test_{name}"
 
 
+def fencing(name: str) -> str:
+    """A test of stop-writes-after."""
+    return f"tests/unit/replication/test_replication_fencing.py::test_{name}"
+
+
 def performance(name: str) -> str:
     """One with a secondary that serves."""
     return f"tests/unit/replication/test_replication_performance.py::test_{name}"
@@ -33,6 +38,30 @@ def source(file: str) -> str:
 
 
 MUTANTS = (
+    Mutant(
+        "fenced_primary_rotates",
+        "a fenced primary sets its old password in a database again, after the promoted cluster has rotated it",
+        "core/background/periodic.py",
+        "        self._check_side_effects()\n",
+        "",
+        (fencing("periodic_work_ends_before_a_promotion_does"),),
+    ),
+    Mutant(
+        "fenced_primary_revokes",
+        "a fenced primary revokes credentials whose lease the promoted cluster has renewed",
+        "core/leases/engine_calls.py",
+        "        self._check_side_effects()\n",
+        "",
+        (fencing("a_fenced_primary_neither_creates_nor_revokes_credentials"),),
+    ),
+    Mutant(
+        "fence_counts_one_secondary",
+        "a primary accepts writes after a promotion, because another secondary keeps up",
+        source("fencing"),
+        "in _promotable(standing):",
+        "in _promotable(standing)[:1]:",
+        (fencing("the_primary_stops_for_a_promotion_although_another_secondary_keeps_up"),),
+    ),
     Mutant(
         "copy_goes_on_from_its_end",
         "what was written while a copy was made is missing in it",

@@ -16,8 +16,9 @@ from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.takeover import taken_over
-from holdfast.cluster.seal import key_policy, rotation
+from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.key_manager import KeyManager
+from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.key_sender import Result
 from holdfast.cluster.seal.providers.wraps import Renewal
 from holdfast.cluster.seal.records import KEYRING_KEY
@@ -33,6 +34,18 @@ JOIN_PATH = "cluster/join/nodes/a"
 """A record that every cluster has for itself."""
 
 
+class _OwnPolicyKeyManager(KeyManager):
+    """Prefers its cluster's `policy` to the stored one."""
+
+    cluster: KeyedCluster
+
+    async def _primary_policy(self) -> KeyPolicy:
+        return self.cluster.policy or await super()._primary_policy()
+
+    async def _secondary_policy(self) -> KeyPolicy:
+        return self.cluster.policy or await super()._secondary_policy()
+
+
 class KeyedCluster(ReplicatingCluster):
     """A cluster of the one node "a"."""
 
@@ -40,13 +53,15 @@ class KeyedCluster(ReplicatingCluster):
     seal: SealManager
     keys: KeyManager
     shares: tuple[str, ...]
+    policy: KeyPolicy | None = None
 
     async def start(self, node_id: str, **options: object) -> RaftNode:
         self.raft = await super().start(node_id, **options)
         runtime = self.runtime(node_id)
         self.seal = SealManager(self.raft, runtime=runtime, cluster_name=self.name)
         await self.seal.load()
-        self.keys = KeyManager(self.raft, self.seal, runtime=runtime)
+        self.keys = keys = _OwnPolicyKeyManager(self.raft, self.seal, runtime=runtime)
+        keys.cluster = self
         self._loop = LeaderLoop("keys", self.keys.step, runtime=runtime, on_failure=self.failed.append)
         self._loop.start()
         return self.raft
@@ -154,9 +169,8 @@ class KeyedCluster(ReplicatingCluster):
         return await Transaction(self.raft, self.seal.barrier).get(path)
 
     async def set_policy(self, **settings: object) -> None:
-        transaction = Transaction(self.raft, self.seal.barrier)
-        key_policy.store(transaction, msgspec.structs.replace(await key_policy.load(transaction), **settings))
-        await self._commit(transaction)
+        """Change the key policy of this cluster alone, as is possible at feature level 1."""
+        self.policy = msgspec.structs.replace(self.policy or KeyPolicy(), **settings)
 
     async def _commit(self, transaction: Transaction) -> None:
         assert isinstance(await self.raft.propose(transaction.batch(), timeout_s=10), Applied)

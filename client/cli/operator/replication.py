@@ -12,6 +12,7 @@ from holdfast.client.cli.operator.unsent import unsent
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.text import input_joined, input_line
 from holdfast.client.replication import change
+from holdfast.proto.errors import FailedPrecondition
 
 _BASE = "sys/replication"
 _DR = f"{_BASE}/dr"
@@ -141,17 +142,26 @@ def enable_secondary(app: App, secondary_token: str | None, performance: bool, c
 @replication.command(context_settings=SETTINGS)
 @_operation_token
 @_performance
-@click.option("--force", is_flag=True, help="Although some records may be older than others.")
+@click.option("--force", is_flag=True, help="Promote even if the data is from an earlier primary or failed the check.")
+@click.option("--dry-run", is_flag=True, help="Only check the data, and show what a promotion would leave behind.")
 @yes_option
 @pass_app
-def promote(app: App, dr_operation_token: str, performance: bool, force: bool, yes: bool) -> None:  # noqa: FBT001
+def promote(app: App, dr_operation_token: str, performance: bool, force: bool, dry_run: bool, yes: bool) -> None:  # noqa: FBT001
     """Make this secondary the primary. The old primary need not run; when it is back, it follows this one.
 
     \b
     Examples:
       holdfast operator replication promote
       holdfast operator replication promote -dr-operation-token=- < token.txt
+      holdfast operator replication promote -dry-run
     """
+    if dry_run:
+        path = f"{_base(performance)}/secondary/promote-dry-run"
+        report = app.write(path, _operation(dr_operation_token, performance))
+        app.show({"data": report}, lambda: _dry_run_text(report))
+        if not report["promotable"]:
+            raise FailedPrecondition(f"this secondary is not ready for promotion: {'; '.join(report['problems'])}")
+        return
     app.confirm("What the primary accepted and has not sent yet is missing here until you re-apply it.", yes=yes)
     given: dict[str, Any] = {"force": True} if force else {}
     _change(app, "secondary/promote", given | _operation(dr_operation_token, performance), performance=performance)
@@ -210,7 +220,7 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
     with app.client() as client:
         both = client.logical.read(f"{_BASE}/status").data or {}
         kind = next((kind for kind, found in both.items() if found["mode"] == "secondary"), "")
-        if kind == "performance" and dr_operation_token and not both[kind]["whole"]:
+        if kind == "performance" and dr_operation_token and not both[kind].get("copied", both[kind]["whole"]):
             kind = "dr"  # during a copy, it accepts an operation token only
         if kind:
             given = _operation(dr_operation_token, kind == "performance")
@@ -274,6 +284,8 @@ def _text(found: Mapping[str, Any]) -> str:
         facts["Unsent Changes"] = "retained: see `holdfast operator replication unsent list`"
     if mode == "secondary":
         return pairs(facts | _secondary(found))
+    if found.get("fenced"):
+        facts["Fenced"] = "yes: writes are rejected until the secondaries are back"
     if found["superseding"]:
         facts["Not Reached Yet"] = f"{found['superseding']}: does not know of the promotion"
     if found["invited"]:
@@ -298,14 +310,16 @@ def _text(found: Mapping[str, Any]) -> str:
 
 
 def _secondary(found: Mapping[str, Any]) -> dict[str, object]:
-    primary = found["primary"]
+    primary, problems = found["primary"], found.get("problems", ["a copy has not ended"])  # 0.2.0 names none
     facts: dict[str, object] = {
         "Primary": "none" if primary is None else primary["cluster_name"],
         "State": found["activity"],
         "Behind": _lag(found),
-        "Can Be Promoted": "yes" if found["whole"] else "not yet: a copy has not ended",
+        "Can Be Promoted": "yes" if found["whole"] else f"not yet: {'; '.join(problems)}",
         "Last Contact": found["last_contact"] or "never",
     }
+    if found.get("last_check"):
+        facts["Last Check"] = found["last_check"]
     if found["activity"] == "copying":
         facts["Copied"] = (
             f"{found['records_received']:,} records, {found['received_bytes'] / 2**20:,.0f} MiB;"
@@ -316,6 +330,18 @@ def _secondary(found: Mapping[str, Any]) -> dict[str, object]:
     if found["trouble"]:
         facts["Trouble"] = found["trouble"]
     return facts
+
+
+def _dry_run_text(report: Mapping[str, Any]) -> str:
+    facts = {
+        "Can Be Promoted": "yes" if report["promotable"] else "no",
+        "Records Checked": f"{report['records_checked']:,}",
+        "Behind": _lag(report),
+        "Last Contact": report["last_contact"] or "never",
+        "No Data For": ", ".join(report["missing_paths"]) or "none",
+        "Promotion Waits": f"{report['wait_seconds']}s",
+    }
+    return pairs(facts)
 
 
 def _lag(found: Mapping[str, Any]) -> str:

@@ -61,7 +61,7 @@ class KeyTermsMachine(RuleBasedStateMachine):
 
     async def set_policy(self, policy: KeyPolicy) -> None:
         transaction = Transaction(self.consensus, self.manager.barrier)
-        key_policy.store(transaction, policy)
+        await key_policy.store(transaction, policy)
         assert isinstance(await self.consensus.propose(transaction.batch(), timeout_s=1), Applied)
 
     @rule(names=st.sets(NAMES, min_size=1, max_size=8), value=st.binary(max_size=20))

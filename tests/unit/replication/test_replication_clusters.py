@@ -168,7 +168,7 @@ async def test_a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promoti
         promoted_at = loop.time()
         await writing
         assert last < promoted_at
-        assert 8 < promoted_at - cut_at < 13
+        assert 17 < promoted_at - cut_at < 22
         a.world.cut = set()
         await in_step(a, b)
 
@@ -223,7 +223,7 @@ async def test_a_node_of_the_primary_that_does_not_answer_keeps_no_report_from_t
         await leading.transitions.stop_writes_after(10)
         for _ in range(15):
             await asyncio.sleep(1)
-            assert leading.alone_s() < 4
+            assert leading.fence.alone_s() < 4
 
 
 @virtual

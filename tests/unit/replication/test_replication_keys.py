@@ -9,10 +9,11 @@ from support.virtual_time import virtual
 
 from holdfast.cluster.replication import unsent, wire
 from holdfast.cluster.replication.records import Mode
-from holdfast.cluster.seal import reencryption, retained_keyrings, retirement
+from holdfast.cluster.seal import key_policy, reencryption, retained_keyrings, retirement
 from holdfast.proto.errors import Corruption, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Put
+from holdfast.storage.decoding import encode_after_format
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 from holdfast.storage.transaction import Transaction
 
@@ -220,7 +221,7 @@ async def test_a_re_encryption_from_before_a_failover_does_not_drop_terms_after_
 @virtual
 async def test_a_secondary_reports_records_whose_key_was_lost_and_goes_on_receiving() -> None:
     async with keyed_clusters("London", "Paris") as (london, paris):
-        await paris.set_policy(rate=100)
+        await paris.put(key_policy.PATH, encode_after_format(key_policy.KeyPolicy(rate=100)))
         await paris.follow(london)
         await until(lambda: paris.keys.retirement.undecryptable == 0, "a first check")
         paris.seal.seal("the test")

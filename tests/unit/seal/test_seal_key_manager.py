@@ -38,7 +38,7 @@ async def put(consensus: LocalConsensus, manager: SealManager, path: str, value:
 
 async def set_policy(consensus: LocalConsensus, manager: SealManager, policy: KeyPolicy) -> None:
     transaction = Transaction(consensus, manager.barrier)
-    key_policy.store(transaction, policy)
+    await key_policy.store(transaction, policy)
     assert isinstance(await consensus.propose(transaction.batch(), timeout_s=1), Applied)
 
 
@@ -283,6 +283,6 @@ async def test_a_policy_out_of_range_is_refused(change: dict[str, int], field: s
     async with open_node() as (consensus, manager, _):
         transaction = Transaction(consensus, manager.barrier)
         with pytest.raises(InvalidArgument) as refused:
-            key_policy.store(transaction, msgspec.structs.replace(KeyPolicy(), **change))
+            await key_policy.store(transaction, msgspec.structs.replace(KeyPolicy(), **change))
         assert refused.value.field == field
         assert not transaction.writes

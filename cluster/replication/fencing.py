@@ -1,0 +1,83 @@
+"""Fencing by `stop-writes-after`: when a primary must stop, and how long a promotion waits for that.
+
+Each secondary's reports renew a lease, which the primary times from its own earlier response. A secondary that is being
+promoted stops reporting and waits until that lease has expired."""
+
+from __future__ import annotations
+
+from holdfast.cluster.replication.records import Role, Secondary, Standing
+from holdfast.cluster.replication.source import Source
+from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.runtime import Runtime
+from holdfast.proto.errors import Unavailable
+
+CLOCK_MARGIN = 1.25
+"""How much longer than the lease a promotion waits, because clocks differ in speed."""
+
+SIDE_EFFECT_S = 15.0
+"""The deadline of one operation on an external system. Such operations start only in the first half of the lease."""
+
+_SEE_STATUS = "see `holdfast operator replication status`, on both sides"
+
+
+def promotion_delay_s(stop_writes_after_s: int) -> float:
+    """Return how long after a secondary's last report its primary may still change data or an external system."""
+    if not stop_writes_after_s:
+        return 0.0
+    return max(stop_writes_after_s * CLOCK_MARGIN, stop_writes_after_s / 2 * CLOCK_MARGIN + SIDE_EFFECT_S)
+
+
+class Fence:
+    """Decides on the leader of a primary whether it may still act as one."""
+
+    def __init__(self, standings: Standings, source: Source, runtime: Runtime) -> None:
+        self._standings = standings
+        self._source = source
+        self._runtime = runtime
+
+    def check_writes(self) -> None:
+        """Raise Unavailable if a secondary may have been promoted, or if none has the recent writes."""
+        self._check(lease_fraction=1.0)
+
+    def check_side_effects(self) -> None:
+        """Raise Unavailable unless an operation on an external system ends before any promotion can."""
+        if self._standings.closed:
+            raise Unavailable("this cluster is a DR secondary, and does not change external systems: use the primary")
+        self._check(lease_fraction=0.5)
+
+    def alone_s(self) -> float:
+        """Return the age of the newest state that a secondary is known to have. If there are DR secondaries, only they
+        count."""
+        standing = self._standings.current
+        known = () if standing is None else standing.own_replicas() or standing.secondaries
+        reports = (self._source.heard.get(one.id) for one in known)
+        safe_s = max((one.safe_s for one in reports if one is not None), default=float("-inf"))
+        return self._runtime.monotonic() - safe_s
+
+    def _check(self, lease_fraction: float) -> None:
+        standing = self._standings.current
+        if standing is None or standing.role is not Role.PRIMARY or not (limit_s := standing.stop_writes_after_s):
+            return
+        if not standing.awaiting_secondary and self.alone_s() > limit_s:
+            raise Unavailable(
+                "stop-writes-after has stopped this primary, because no secondary is known to have all writes that are"
+                f" older than {limit_s} s: {_SEE_STATUS}"
+            )
+        for secondary in _promotable(standing):
+            if self._silent_s(secondary) > limit_s * lease_fraction:
+                raise Unavailable(
+                    "stop-writes-after has stopped this primary, because a secondary has not reported for"
+                    f" {limit_s * lease_fraction:g} s and may be promoted: reconnect it or revoke it; {_SEE_STATUS}"
+                )
+
+    def _silent_s(self, secondary: Secondary) -> float:
+        """Return the age of a secondary's lease. Its first lease starts when it joins the epoch."""
+        heard = self._source.heard.get(secondary.id)
+        renewed_s = float("inf") if heard is None else self._runtime.monotonic() - heard.contact_s
+        joined_s = (self._runtime.now_ms() - secondary.since_ms) / 1000
+        return renewed_s if joined_s < 0 else min(renewed_s, joined_s)
+
+
+def _promotable(standing: Standing) -> list[Secondary]:
+    """Return the secondaries that can have this epoch's data. Those in `announce_to` are sent none."""
+    return [one for one in standing.secondaries if one.id not in standing.announce_to]

@@ -1,0 +1,88 @@
+"""Promotion as operators see it: its warnings, and the dry run."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Any
+
+import structlog
+
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.records import Mode, Standing
+from holdfast.cluster.replication.replication import Replication
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.server.replication.gaps import find_gaps
+from holdfast.server.replication.readiness import Readiness
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.feature_level import FeatureLevel
+
+_TWO_PRIMARIES = (
+    "stop-writes-after is not set, so there may be two primaries: unless the old primary is stopped or demoted, it"
+    " accepts writes, rotates passwords and revokes leases until this cluster reaches it."
+)
+_SETTING_NOT_KEPT = (
+    "At feature level 1, a promoted cluster does not keep stop-writes-after: set it again once a secondary follows."
+)
+_TOKENS_STAY = "The old primary's tokens, leases and local mounts are not replicated to a performance secondary."
+
+_log = structlog.stdlib.get_logger(__name__)
+
+
+class Promoter:
+    """For the leader of a secondary. barrier: returns the open barrier; raises Sealed."""
+
+    def __init__(
+        self, replication: Replication, readiness: Readiness, raft: RaftNode, barrier: Callable[[], Barrier]
+    ) -> None:
+        self._replication = replication
+        self._readiness = readiness
+        self._raft = raft
+        self._barrier = barrier
+
+    async def promote(self, mode: Mode, *, force: bool) -> tuple[Standing, tuple[str, ...]]:
+        """Promote this cluster, and return its new standing and the warnings. Raises FailedPrecondition if the latest
+        readiness check failed, unless `force` is set."""
+        result = self._readiness.result
+        if result is not None and result.problems and self._readiness.copied and not force:
+            raise FailedPrecondition(
+                f"this secondary failed its readiness check ({'; '.join(result.problems)}), and a node exits when it"
+                " reads such a record: promote another secondary, or add force"
+            )
+        warnings = self._fencing_warnings()
+        standing = await self._replication.transitions.promote(mode, force=force)
+        if standing.epoch.promotion is not None and standing.epoch.promotion.gaps:
+            gaps = await find_gaps(self._raft, self._barrier())
+            _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
+            warnings.append(gaps.warning())
+        return standing, tuple(warnings)
+
+    async def dry_run(self, mode: Mode) -> tuple[dict[str, Any], tuple[str, ...]]:
+        """Run the readiness check, and return the report and the warnings that a promotion would give."""
+        transitions = self._replication.transitions
+        transitions.promotion_wait_s(mode)  # rejects a cluster that is no such secondary, before the long check
+        result = await self._readiness.check()
+        problems = self._readiness.problems()
+        warnings, missing = self._fencing_warnings(), list[str]()
+        if mode is Mode.PERFORMANCE:
+            warnings.append(_TOKENS_STAY)
+        if not problems and transitions.may_have_gaps(mode):
+            gaps = await find_gaps(self._raft, self._barrier())
+            missing += gaps.paths
+            warnings += [gaps.warning()] if missing else []
+        report = {
+            "dry_run": True,
+            "promotable": not problems,
+            "problems": list(problems),
+            "records_checked": result.records,
+            "records_undecryptable": result.undecryptable,
+            "missing_paths": missing,
+            "wait_seconds": math.ceil(transitions.promotion_wait_s(mode)),
+        }
+        return report, tuple(warnings)
+
+    def _fencing_warnings(self) -> list[str]:
+        following = self._replication.standings.following
+        if following is None or not following.stop_writes_after_s:
+            return [_TWO_PRIMARIES]
+        return [] if self._raft.state.feature_level >= FeatureLevel.V0_3 else [_SETTING_NOT_KEPT]

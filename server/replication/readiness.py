@@ -1,0 +1,138 @@
+"""Checks whether a secondary could serve if it were promoted. The check only reads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import structlog
+
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.throttle import REST_S
+from holdfast.proto.errors import Corruption, Sealed, Uninitialized
+from holdfast.server.replication.filter_rules import load_layout
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.keys import CLEAR_NAMES_END
+from holdfast.storage.transaction import Transaction
+
+EVERY_S = 600.0
+"""How often an unsealed secondary repeats the check."""
+
+POLL_S = 1.0
+
+PAGE_RECORDS, PAGE_BYTES = 200, 512 * 1024
+"""How much is decrypted before the event loop gets a turn."""
+
+_REVISION_BYTES = 8
+
+_log = structlog.stdlib.get_logger(__name__)
+
+
+@dataclass(frozen=True)
+class CheckResult:
+    """records: how many were checked. problems: empty if the check passed. checked_at: Unix time."""
+
+    records: int
+    undecryptable: int
+    problems: tuple[str, ...]
+    checked_at: float
+
+
+class Readiness:
+    """Runs the check on the leader of a secondary. barrier: returns the open barrier; raises Sealed."""
+
+    def __init__(
+        self, replication: Replication, raft: RaftNode, barrier: Callable[[], Barrier], runtime: Runtime
+    ) -> None:
+        self._replication = replication
+        self._raft = raft
+        self._barrier = barrier
+        self._runtime = runtime
+        self._latest: tuple[object, CheckResult] | None = None
+        self._due_s = 0.0
+
+    @property
+    def result(self) -> CheckResult | None:
+        """The latest result, unless the leader has changed or the data was copied or restored since."""
+        return self._latest[1] if self._latest is not None and self._latest[0] == self._subject() else None
+
+    @property
+    def copied(self) -> bool:
+        """Whether this secondary has a complete copy of its present primary's data."""
+        following, bookmark = self._replication.standings.following, self._replication.receiver.current
+        if following is None or bookmark is None:
+            return False
+        return bookmark.whole and bookmark.epoch == following.epoch.id
+
+    def problems(self) -> tuple[str, ...]:
+        """Return the reasons why this secondary is not known to be promotable; none if it is."""
+        if not self.copied:
+            return ("a copy has not ended",)
+        try:
+            self._barrier()
+        except (Sealed, Uninitialized):
+            return ("the cluster is sealed",)
+        result = self.result
+        return ("the data has not been checked yet",) if result is None else result.problems
+
+    async def step(self) -> float:
+        """Run the check if it is due. A step of a LeaderLoop."""
+        if self._raft.reign() and self.copied and (self.result is None or self._runtime.monotonic() >= self._due_s):
+            await self.check()
+        return POLL_S
+
+    async def check(self) -> CheckResult:
+        """Decrypt every record and load the namespace table and all mount tables. Raises Sealed."""
+        subject = self._subject()
+        records, undecryptable = await self._decrypt_all()
+        problems = [f"{undecryptable} of {records} records cannot be decrypted"] if undecryptable else []
+        try:
+            if "" not in (await load_layout(Transaction(self._raft, self._barrier()))).loaded:
+                problems.append("the mount table is missing")
+        except Corruption:
+            problems.append("a mount table or the namespace table cannot be loaded")
+        result = CheckResult(records, undecryptable, tuple(problems), self._runtime.wall_clock())
+        if self.copied and subject == self._subject():
+            self._latest, self._due_s = (subject, result), self._runtime.monotonic() + EVERY_S
+            if problems:
+                _log.error("replication_not_promotable", message="; ".join(problems))
+        return result
+
+    def _subject(self) -> object:
+        """Return a value that changes whenever a result stops applying."""
+        bookmark = self._replication.receiver.current
+        copy = None if bookmark is None else (bookmark.epoch, bookmark.whole_at, bookmark.restored_at)
+        return self._raft.reign(), copy
+
+    async def _decrypt_all(self) -> tuple[int, int]:
+        """Return how many records there are, and how many of them no key decrypts."""
+        records = undecryptable = 0
+        cursor = CLEAR_NAMES_END
+        while page := self._page_after(cursor):
+            failed = [key for key, stored in page if not self._decrypts(key, stored)]
+            if failed:  # the keyring may have been replaced a moment ago
+                await self._barrier().refresh()
+                undecryptable += sum(not self._decrypts(key, self._raft.state.stored(key)) for key in failed)
+            records, cursor = records + len(page), page[-1][0]
+            await asyncio.sleep(REST_S)
+        return records, undecryptable
+
+    def _page_after(self, cursor: bytes) -> list[tuple[bytes, bytes]]:
+        page, size = [], 0
+        for key, stored in self._raft.state.stored_after(cursor):
+            page.append((key, stored))
+            size += len(stored)
+            if len(page) >= PAGE_RECORDS or size >= PAGE_BYTES:
+                break
+        return page
+
+    def _decrypts(self, key: bytes, stored: bytes | None) -> bool:
+        try:
+            if stored is not None:
+                self._barrier().decrypt(key, stored[_REVISION_BYTES:])
+        except Corruption:
+            return False
+        return True
