@@ -207,8 +207,7 @@ class Core:
         self._retries = WriteRetries(
             consensus, runtime, attempt=self._on_leader, retry=self._retry_write, pause=self._committer.pause
         )
-        self.splits_writes = False
-        """Whether a write may be committed partly at a primary cluster and partly here."""
+        self.secondary = self._writes.secondary
         self.refuse: Callable[[], None] | None = None
         """Raises the error for all requests while this cluster serves none; otherwise None. Actions are exempt."""
         self.check_retry: Callable[[int], None] | None = None
@@ -528,11 +527,13 @@ class Core:
         return await self._actions.resume(call.request, response) if response.granted else response
 
     def _needs_own_id(self, request: Request) -> bool:
-        """Whether this node retries a write under its own request id. Not where the write may be committed in two
-        parts, as a login or a wrapped response on a performance secondary is: the record proves only the first part."""
+        """Return whether this node retries a write under its own request id. A performance secondary may commit a
+        login or a wrapped response in two parts, and a leader that runs 0.2.0 would replay it without the second."""
         if not request.node_retries or request.request_id is not None or request.leave:
             return False
-        return not (self.splits_writes and (request.wrap_ttl_s or not request.token or "auth/" in request.path))
+        if self.secondary.primary is None or self.secondary.primary.resumes_writes:
+            return True
+        return not (request.wrap_ttl_s or not request.token or "auth/" in request.path)
 
     async def _retry_write(self, call: Call) -> Response:
         """Return the recorded response of an earlier attempt, or else make another attempt.

@@ -5,6 +5,7 @@ as ever. It is answered when the change has come back: whoever wrote reads it th
 from __future__ import annotations
 
 import asyncio
+import hashlib
 
 import msgspec
 
@@ -12,17 +13,21 @@ from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outc
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.extent import FIRST_KEYS
-from holdfast.cluster.replication.receiver import Receiver
+from holdfast.cluster.replication.receiver import COMMIT_S, Receiver
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePrimary
 from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.seal.records import KEYRING_KEY
-from holdfast.proto.errors import NoLeader, NotLeader, OutcomeUnknown, Unavailable
-from holdfast.storage.batch import Batch
+from holdfast.proto.errors import NoLeader, NotLeader, OutcomeUnknown, Overloaded, Unavailable
+from holdfast.storage.batch import Batch, RequestRecord
+from holdfast.storage.feature_level import FeatureLevel
 
 _SHARED = FIRST_KEYS[Mode.PERFORMANCE]
 
 PAUSE_S = 0.1
+
+LAG_MAX_S = 5.0
+"""When the copy lags by more than this, the primary counts as unreachable."""
 
 
 def split(batch: Batch) -> tuple[Batch, Batch]:
@@ -47,23 +52,70 @@ def split(batch: Batch) -> tuple[Batch, Batch]:
     return shared, own
 
 
+class _LocalPart(msgspec.Struct, frozen=True):
+    """What the primary records for a two-part write, in place of its response. secondary: the id of the cluster that
+    `batch` belongs to. The batch has the request's own record."""
+
+    secondary: str
+    batch: Batch
+
+
+def _local_part_key(request_key: bytes) -> bytes:
+    return hashlib.sha256(b"local part:" + request_key).digest()
+
+
+def _half_committed() -> OutcomeUnknown:
+    return OutcomeUnknown(
+        "the primary committed the shared part of the write, but its tokens and leases were not stored in this cluster:"
+        " check what the write changed before you send it under a new request id"
+    )
+
+
 class SharedWrites:
-    """Has the method of Consensus, for a node of a performance secondary."""
+    """Replaces `propose` and `duplicate_of` of Consensus on a node of a performance secondary."""
 
     def __init__(self, raft: RaftNode, receiver: Receiver, standings: Standings) -> None:
         self._raft = raft
         self._receiver = receiver
         self._standings = standings
 
+    @property
+    def reachable(self) -> bool:
+        """Whether the feed from the primary works at the moment."""
+        return not self._receiver.progress.trouble and self._receiver.lag_s < LAG_MAX_S
+
+    @property
+    def resumes_writes(self) -> bool:
+        """Whether every node of this cluster completes a half-committed write when it is retried."""
+        return self._raft.state.feature_level >= FeatureLevel.V0_3
+
+    async def catch_up(self, *, timeout_s: float) -> None:
+        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable."""
+        self._check_leads()
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._shared(Batch(), timeout_s)
+        except (TimeoutError, OutcomeUnknown):
+            raise Unavailable("the primary did not respond in time, and nothing was changed: try again") from None
+
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
-        """See Consensus. What is not shared follows once the primary has committed what is; OutcomeUnknown when that
-        does not take effect."""
+        """Commit the shared part of a batch at the primary, and then the local part here. Raise OutcomeUnknown if only
+        the first is committed; a retry under the same request id then commits the second."""
         del settled_at  # nobody here can vouch for the primary's log
         shared, own = split(batch)
         if not (shared.puts or shared.deletes):
             return await self._raft.propose(own, timeout_s=timeout_s)
-        if not self._raft.status().ready:
-            raise NotLeader("this node does not lead", details={"leader_id": self._raft.leader_id()})
+        self._check_leads()
+        for precondition in own.preconditions:  # the primary cannot check these
+            if self._raft.state.revision(precondition.key) != precondition.revision:
+                return Conflicted(precondition.key)
+        two_parts = bool(own.puts or own.deletes)
+        if two_parts and batch.request is not None:
+            own = msgspec.structs.replace(own, request=batch.request)
+            recorded = msgspec.msgpack.encode(_LocalPart(self._secondary_id, own))
+            shared = msgspec.structs.replace(
+                shared, request=RequestRecord(_local_part_key(batch.request.key), recorded)
+            )
         try:
             async with asyncio.timeout(timeout_s):
                 outcome = await self._shared(shared, timeout_s)
@@ -72,11 +124,47 @@ class SharedWrites:
                 "the primary did not confirm the write in time, or it has not come back yet: retry it with the same"
                 " request id"
             ) from None
-        if isinstance(outcome, Applied) and (own.puts or own.deletes):
-            followed = await self._raft.propose(own, timeout_s=timeout_s)
-            if not isinstance(followed, Applied):
-                raise OutcomeUnknown("the primary took its part of the write, and this cluster not its own: look at it")
+        if two_parts and isinstance(outcome, Duplicate):
+            return Duplicate(await self._resume(outcome.response))
+        if two_parts and isinstance(outcome, Applied):
+            await self._commit_local_part(own)
         return outcome
+
+    async def duplicate_of(self, request_key: bytes) -> bytes | None:
+        """Return the recorded response of a request. The leader first completes a write of which only the shared part
+        is committed, and raises OutcomeUnknown if it cannot."""
+        response = self._raft.state.duplicate_of(request_key)
+        if response is not None or not self._raft.reign():
+            return response
+        recorded = self._raft.state.duplicate_of(_local_part_key(request_key))
+        return None if recorded is None else await self._resume(recorded)
+
+    async def _resume(self, recorded: bytes) -> bytes:
+        """Commit the local part of an earlier attempt, and return that attempt's response."""
+        part = wire.decode(recorded, _LocalPart)
+        batch = part.batch
+        local = batch.replicated is None and all(key < _SHARED for key in batch.written)
+        if part.secondary != self._secondary_id or batch.request is None or not local:
+            raise _half_committed()
+        await self._commit_local_part(batch)
+        return batch.request.response
+
+    async def _commit_local_part(self, batch: Batch) -> None:
+        try:
+            outcome = await self._raft.propose(batch, timeout_s=COMMIT_S)
+        except (Unavailable, Overloaded):  # either would tell the caller that nothing has changed
+            raise _half_committed() from None
+        if isinstance(outcome, Conflicted):
+            raise _half_committed()
+
+    @property
+    def _secondary_id(self) -> str:
+        following = self._standings.following
+        return "" if following is None else following.secondary_id
+
+    def _check_leads(self) -> None:
+        if not self._raft.status().ready:
+            raise NotLeader("this node does not lead", details={"leader_id": self._raft.leader_id()})
 
     async def _shared(self, batch: Batch, timeout_s: float) -> Outcome:
         primary, standing = self._receiver.primary, self._standings.following

@@ -23,6 +23,7 @@ from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.config import NodeConfig
 from holdfast.server.member_version import query_supported_level, serve_supported_level
+from holdfast.server.replication.connections import connect_core, connect_watches, forget_after_restores
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.metrics import ReplicationCollector
 from holdfast.server.replication.readiness import Readiness
@@ -113,6 +114,8 @@ class Replicating(Replication):
     def govern(self, core: Core, watches: Watches) -> None:
         """Have the core serve what this cluster may serve. Before `start`."""
         self._core, self._watches = core, watches
+        connect_watches(self, self._raft, watches)
+        forget_after_restores(self._raft, core)
 
     def mounts(self, seal: SealManager, event: Callable[..., None]) -> Sequence[SystemMount]:
         """What the core mounts beside `sys/`."""
@@ -147,14 +150,12 @@ class Replicating(Replication):
         """This cluster is another thing to others than before."""
         standings, proposing = self.standings, self._proposing
         proposing.check = None if standings.current is None else self.check
-        proposing.propose_elsewhere = self.commit_write if standings.filters else None
         self._core.check_retry = None if standings.current is None else self.check_retry
         if standings.closed:
             self._core.stop_serving(self.refuse, self.check_whole)
         elif standings.secondary:
             self._core.stop_serving(self.check_whole, self.check_whole)
-            proposing.propose_elsewhere = self.shared_writes.propose
         else:
             self._core.stop_serving(None, None)
-        self._core.splits_writes = standings.secondary and not standings.closed
+        connect_core(self, proposing, self._core)
         self._watches.disturbed()

@@ -30,6 +30,8 @@ class MeasuredConsensus(Consensus):
         """Called with each batch that this node proposes; raises what keeps it from that."""
         self.propose_elsewhere: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
         """In place of the consensus module's, where another cluster has a part in it; None where not."""
+        self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
+        """Replaces `duplicate_of` while this cluster replicates."""
 
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
         if self.check is not None:
@@ -90,7 +92,7 @@ class MeasuredConsensus(Consensus):
         return await self._inner.scan(after, limit)
 
     async def duplicate_of(self, request_key: bytes) -> bytes | None:
-        return await self._inner.duplicate_of(request_key)
+        return await (self.find_duplicate or self._inner.duplicate_of)(request_key)
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
         return self._inner.subscribe(listener)

@@ -15,6 +15,7 @@ from mutants import (
     permissions,
     replication,
     seal,
+    secondaries,
     snapshots,
 )
 from mutants.mutant import Mutant
@@ -35,4 +36,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *factors.MUTANTS,
     *copies.MUTANTS,
     *keys.MUTANTS,
+    *secondaries.MUTANTS,
 )

@@ -73,11 +73,11 @@ def run_in_virtual_time(main: Coroutine[Any, Any, T]) -> T:
         driver.Worker = before  # type: ignore[misc]
 
 
-def virtual(test: Callable[[], Coroutine[Any, Any, None]]) -> Callable[[], None]:
+def virtual(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
     """Has a test run so."""
 
     @wraps(test)
-    def run() -> None:
-        run_in_virtual_time(test())
+    def run(**arguments: Any) -> None:
+        run_in_virtual_time(test(**arguments))
 
     return run

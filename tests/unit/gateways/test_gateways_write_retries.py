@@ -4,6 +4,7 @@ import asyncio
 import json
 import secrets
 import time
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -155,9 +156,12 @@ async def test_a_rejected_retry_does_not_claim_that_nothing_changed() -> None:
     assert (await vault(node, "POST", "secret/data/x", PUT))[0] == 504
 
 
-async def test_a_write_that_a_secondary_may_commit_in_two_parts_is_not_retried() -> None:
+async def test_a_two_part_write_is_retried_only_if_every_node_can_complete_it() -> None:
     node = await CoreNode().bootstrap()
-    node.core.splits_writes = True
+    node.core.secondary.primary = SimpleNamespace(resumes_writes=True, reachable=True)
+    node.consensus.fail_next(Fault.LOST_REPLY)
+    assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 200
+    node.core.secondary.primary = SimpleNamespace(resumes_writes=False, reachable=True)
     node.consensus.fail_next(Fault.LOST_REPLY, Fault.LOST_REPLY)
     assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 504
     assert (await vault(node, "POST", "secret/data/x", PUT))[0] == 200

@@ -1,0 +1,42 @@
+"""Connects the request path and the watches of a node to its replication."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.replication.watch_positions import WatchPositions
+from holdfast.core.core import Core
+from holdfast.core.watch import Watches
+from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
+
+
+def connect_core(replication: Replication, proposing: MeasuredConsensus, core: Core) -> None:
+    """Route writes according to the cluster's role. Call it again whenever the role changes."""
+    standings, shared_writes = replication.standings, replication.shared_writes
+    serving_secondary = standings.secondary and not standings.closed
+    proposing.propose_elsewhere = replication.commit_write if standings.filters else None
+    if serving_secondary:
+        proposing.propose_elsewhere = shared_writes.propose
+    proposing.find_duplicate = None if standings.current is None else shared_writes.duplicate_of
+    core.secondary.primary = shared_writes if serving_secondary else None
+
+
+def connect_watches(replication: Replication, raft: RaftNode, watches: Watches) -> None:
+    """Have watches resume from positions that identify the history of the shared data."""
+    watches.position_at = WatchPositions(raft, replication.standings, replication.receiver).at
+
+
+def forget_after_restores(raft: RaftNode, core: Core) -> None:
+    """Clear the core's caches when the feed brings a restore of the primary. That raises the revision of every record
+    without writing it, so writes and watches that rely on a cached revision would conflict indefinitely."""
+    restored_at = 0
+
+    def applied(_revision: int, _changed: Sequence[bytes]) -> None:
+        nonlocal restored_at
+        if raft.state.restored_at != restored_at:
+            restored_at = raft.state.restored_at
+            core.forget()
+
+    raft.subscribe(applied)

@@ -1,0 +1,142 @@
+"""A write through a performance secondary means the same as at the primary."""
+
+import asyncio
+from typing import Any
+
+import pytest
+from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.core_node import request_id
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication import wire
+from holdfast.proto.errors import NotFound, NotLeader, OutcomeUnknown, Unauthenticated, Unavailable
+
+SECRET = {"data": {"a": "1"}}
+
+
+def lose_next_response(primary: ConnectedCluster) -> None:
+    """Have the primary commit the next write of the secondary, and cut the link before it responds."""
+    handlers = primary.cluster.world.ends["A", "a"].handlers
+    propose = handlers[wire.PROPOSE]
+
+    async def cutting(caller: str, payload: bytes) -> bytes:
+        handlers[wire.PROPOSE] = propose
+        primary.cluster.world.cut.add(frozenset("AB"))
+        return await propose(caller, payload)
+
+    handlers[wire.PROPOSE] = cutting
+
+
+async def limited_token(secondary: ConnectedCluster, uses: int) -> str:
+    policy = 'path "secret/*" { capabilities = ["create", "read", "update", "delete"] }'
+    await secondary.ask("update", "sys/policies/acl/writer", {"policy": policy})
+    return await secondary.token_by("auth/token/create", {"policies": ["writer"], "num_uses": uses})
+
+
+async def single_use_login(primary: ConnectedCluster, secondary: ConnectedCluster) -> dict[str, Any]:
+    await primary.ask("update", "sys/auth/approle", {"type": "approle"})
+    await primary.ask("update", "auth/approle/role/app", {"secret_id_num_uses": 1})
+    role_id = (await primary.ask("read", "auth/approle/role/app/role-id"))["role_id"]
+    secret_id = (await primary.ask("update", "auth/approle/role/app/secret-id"))["secret_id"]
+    await secondary.catch_up(primary)
+    return {"role_id": role_id, "secret_id": secret_id}
+
+
+@virtual
+async def test_a_delete_of_what_the_copy_lacks_is_rejected_or_takes_effect() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        token = await limited_token(secondary, 5)
+        secondary.disconnect(primary)
+        await asyncio.sleep(2)
+        await primary.ask("update", "secret/data/new", SECRET)
+        for who in (secondary.token, token):
+            with pytest.raises(Unavailable, match="without its primary"):
+                await secondary.ask("delete", "secret/metadata/new", token=who)
+        with pytest.raises(Unavailable, match="without its primary"):
+            await secondary.ask("update", "secret/destroy/new", {"versions": [1]})
+        secondary.reconnect(primary)
+        await secondary.ask("delete", "secret/metadata/new")
+        with pytest.raises(NotFound):
+            await primary.ask("read", "secret/data/new")
+
+
+@virtual
+async def test_a_write_is_not_rejected_because_the_copy_is_stale() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.ask("update", "secret/data/new", SECRET)
+        written = await secondary.ask("update", "secret/data/new", {**SECRET, "options": {"cas": 1}})
+        assert written["version"] == 2
+
+
+@pytest.mark.parametrize("uses", [1, 3])
+@virtual
+async def test_concurrent_writes_take_exactly_the_uses_of_their_token(uses: int) -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        token = await limited_token(secondary, uses)
+        writes = (secondary.ask("update", f"secret/data/{number}", SECRET, token=token) for number in range(10))
+        results = await asyncio.gather(*writes, return_exceptions=True)
+        assert sum(isinstance(result, Unauthenticated) for result in results) == 10 - uses
+        assert sum(isinstance(result, dict) for result in results) == uses
+        assert len((await primary.ask("list", "secret/metadata"))["keys"]) == uses
+
+
+@pytest.mark.parametrize("uses", [1, 2])
+@virtual
+async def test_a_write_with_an_unknown_outcome_spends_a_use(uses: int) -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        token = await limited_token(secondary, uses)
+        lose_next_response(primary)
+        with pytest.raises(OutcomeUnknown):
+            await secondary.ask("update", "secret/data/first", SECRET, token=token)
+        secondary.reconnect(primary)
+        for _ in range(uses - 1):
+            await secondary.ask("update", "secret/data/second", SECRET, token=token)
+        with pytest.raises(Unauthenticated):
+            await secondary.ask("update", "secret/data/third", SECRET, token=token)
+
+
+@virtual
+async def test_a_write_that_never_reached_the_primary_spends_no_use() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        token = await limited_token(secondary, 1)
+        secondary.disconnect(primary)
+        with pytest.raises(Unavailable):
+            await secondary.ask("update", "secret/data/x", SECRET, token=token)
+        secondary.reconnect(primary)
+        assert (await secondary.ask("update", "secret/data/x", SECRET, token=token))["version"] == 1
+
+
+@pytest.mark.parametrize("caught_up", [False, True])
+@virtual
+async def test_a_retried_login_returns_a_token_that_works(caught_up: bool) -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        login = await single_use_login(primary, secondary)
+        lose_next_response(primary)
+        with pytest.raises(OutcomeUnknown):
+            await secondary.auth("auth/approle/login", login, token="", request_id=request_id(1))
+        with pytest.raises(OutcomeUnknown, match="not stored in this cluster"):
+            await primary.auth("auth/approle/login", login, token="", request_id=request_id(1))
+        secondary.reconnect(primary)
+        if caught_up:
+            await secondary.catch_up(primary)
+        token = await secondary.token_by("auth/approle/login", login, token="", request_id=request_id(1))
+        assert await secondary.ask("read", "auth/token/lookup-self", token=token)
+        assert await secondary.token_by("auth/approle/login", login, token="", request_id=request_id(1)) == token
+
+
+@virtual
+async def test_a_node_completes_a_login_whose_local_part_failed(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        login = await single_use_login(primary, secondary)
+        raft = secondary.cluster.raft
+        propose = raft.propose
+
+        async def failing(batch: Any, **more: Any) -> Any:
+            if batch.request is None:
+                return await propose(batch, **more)
+            monkeypatch.undo()
+            raise NotLeader("this node does not lead")
+
+        monkeypatch.setattr(raft, "propose", failing)
+        token = await secondary.token_by("auth/approle/login", login, token="", node_retries=True)
+        assert await secondary.ask("read", "auth/token/lookup-self", token=token)
