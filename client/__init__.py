@@ -1,6 +1,4 @@
-"""The Python SDK and the `holdfast` command. Imports `holdfast.proto` only.
-
-from holdfast.client import Client
+"""The Python SDK and the `holdfast` command. Imports only `holdfast.proto` and `holdfast.common`.
 
 with Client() as client:
     client.kv.put("myapp/db", {"username": "admin"})
@@ -10,8 +8,8 @@ import importlib
 import os
 from typing import TYPE_CHECKING
 
-# gRPC writes lines of its own to standard error; what matters of them is in the errors of the client. It reads
-# this when it is imported, and never again.
+# Silence gRPC's own logging to standard error: the client's errors carry what matters. gRPC reads this variable only
+# once, on import.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 if TYPE_CHECKING:
@@ -33,7 +31,7 @@ _MODULES = {
     "LocalError": "holdfast.client.local_errors",
     "TlsFailed": "holdfast.client.local_errors",
 }
-"""Imported when first used: a command that only reads settings has no need of gRPC."""
+"""Names that are imported on first use, so that a command that only reads settings does not import gRPC."""
 
 
 def __getattr__(name: str) -> object:

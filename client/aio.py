@@ -1,4 +1,4 @@
-"""The asyncio client: `sync.py` with `await`.
+"""The asyncio client. It mirrors `sync.py`.
 
 async with AsyncClient() as client:
     await client.kv.put("myapp/db", {"username": "admin"})
@@ -32,14 +32,15 @@ T = TypeVar("T")
 
 
 class AsyncClient(ClientBase):
-    """A connection to a cluster for one event loop; close it, or use it in an `async with` block.
+    """A connection to a cluster, bound to one event loop. Close it, or use it in an `async with` block.
 
-    config: by default from the environment (`ClientConfig.from_environment`).
-    clock: monotonic seconds that count on while the machine is suspended. sleep: waits that many seconds.
+    config: the settings; by default `ClientConfig.from_environment()`.
+    clock: returns monotonic seconds, including time that the machine was suspended.
+    sleep: waits for the given number of seconds.
 
-    Attributes: `kv`, `sys`, `raft`, `keys`, `seal_providers` and `logical`, as those of `Client`, to be awaited;
-    `kv.list` is an asynchronous iterator. A cancelled call ends at once; a write that was cancelled may have taken
-    effect.
+    `kv`, `sys`, `raft`, `keys`, `seal_providers` and `logical` are awaitable versions of those of `Client`, and
+    `kv.list` is an asynchronous iterator. Cancellation takes effect immediately; a cancelled write may still have been
+    applied.
     """
 
     def __init__(
@@ -58,7 +59,7 @@ class AsyncClient(ClientBase):
         self._closed = False
         self._loop: asyncio.AbstractEventLoop | None = None
         given = self._state.config
-        self._hedges = given.hedged_reads and len(given.targets) > 1 and not given.mfa  # a code counts once
+        self._hedges = given.hedged_reads and len(given.targets) > 1 and not given.mfa  # passcodes are single-use
         self.kv = AsyncKv(self._execute, self._watch)
         self.sys = AsyncSys(self._execute)
         self.raft = AsyncRaft(self._execute)
@@ -101,7 +102,7 @@ class AsyncClient(ClientBase):
         return answer
 
     async def close(self) -> None:
-        """End all connections. A closed client makes no more calls."""
+        """Close all connections. The client cannot be used afterwards."""
         self._closed = True
         channels = list(self._channels.values())
         self._channels.clear()
@@ -130,19 +131,19 @@ class AsyncClient(ClientBase):
         return send(call.request, timeout=attempt.timeout_s, metadata=attempt.metadata, wait_for_ready=False)
 
     async def _hedged(self, call: Call[Any], session: CallSession, attempt: Attempt) -> Any:
-        """The answer of the node that is asked, or of a second one when that one is late (see `Hedging`)."""
+        """Send a read, hedged to a second node if the first is slow (see `Hedging`). Return the first response."""
         began, wait_s = self._clock(), session.hedge_wait_s()
         first = self._send(call, attempt)
         if wait_s is None:
             response = await first
             session.succeeded(took_s=self._clock() - began)
             return response
-        race = _Race(self._send, call, session, attempt, first)
-        timer = asyncio.get_running_loop().call_later(wait_s, race.late)
+        race = _HedgedRead(self._send, call, session, attempt, first)
+        timer = asyncio.get_running_loop().call_later(wait_s, race.start_hedge)
         try:
             response = await first
         except (aio.AioRpcError, asyncio.CancelledError) as problem:
-            response = await race.second_answer(problem)
+            response = await race.await_hedge(problem)
         finally:
             timer.cancel()
             race.end()
@@ -153,7 +154,7 @@ class AsyncClient(ClientBase):
         return AsyncKvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep)
 
     def _stream(self, call: Call[Any], attempt: Attempt) -> Any:
-        """Begin a call whose answers are many."""
+        """Start a server-streaming call."""
         self._check_loop()
         return self._connect(attempt.address).unary_stream(
             call.method,
@@ -177,19 +178,19 @@ class AsyncClient(ClientBase):
         if self._loop is None:
             self._loop = loop
         if self._loop is not loop and not self._closed:
-            raise RuntimeError("this client belongs to another event loop; make one in each, as in each asyncio.run")
+            raise RuntimeError("this client belongs to another event loop; create one client per loop or asyncio.run")
 
     def _connect(self, address: str) -> aio.Channel:
         if self._closed:
-            raise RuntimeError("this client is closed; make a new one")
+            raise RuntimeError("this client is closed; create a new one")
         if address not in self._channels:
             config = self._state.config
             self._channels[address] = aio.secure_channel(address, self._credentials, options(config, address))
         return self._channels[address]
 
 
-class _Race:
-    """A read that may be asked of a second node, too."""
+class _HedgedRead:
+    """The state of one hedged read."""
 
     __slots__ = ("_attempt", "_call", "_first", "_second", "_send", "_session", "overtaken_by")
 
@@ -209,8 +210,8 @@ class _Race:
         self._second: asyncio.Task[Any] | None = None
         self.overtaken_by: Attempt | None = None
 
-    def late(self) -> None:
-        """The first node has had its time."""
+    def start_hedge(self) -> None:
+        """Send the hedge request, because the first node is slow."""
         if (hedge := self._session.hedge(self._attempt)) is not None:
             self._second = asyncio.get_running_loop().create_task(self._ask(hedge))
 
@@ -220,9 +221,11 @@ class _Race:
         self._first.cancel()
         return response
 
-    async def second_answer(self, problem: BaseException) -> Any:
-        """The answer of the second node, now that the first call has ended without one: it was cancelled for this
-        answer, or this is the last hope of the attempt. Raises `problem` when there is none."""
+    async def await_hedge(self, problem: BaseException) -> Any:
+        """Return the hedge's response after the first call failed or was cancelled in its favour.
+
+        Raises `problem` if there is no hedge, or if the hedge fails too.
+        """
         if self._second is None or ending():
             raise problem
         try:
@@ -231,6 +234,6 @@ class _Race:
             raise problem from None
 
     def end(self) -> None:
-        """Nobody waits for the second node any more."""
+        """Cancel the hedge request."""
         if self._second is not None:
             self._second.cancel()

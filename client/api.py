@@ -1,8 +1,8 @@
-"""What the blocking client offers, in four groups. Each method builds a call (`calls/`) and has the client run it.
+"""The KV and logical APIs of the blocking client. Each method builds a call (see `calls/`) for the client to run.
 
-Any method may raise: Unauthenticated (no valid token), PermissionDenied, InvalidArgument (see `.field`; `LocalError`
-when it was noticed on this side), Unavailable and its kinds Sealed, Uninitialized and NoLeader (after the retries that
-the settings allow), Overloaded, and, for what changes something, OutcomeUnknown. Docstrings name what else.
+Any method can raise Unauthenticated, PermissionDenied, InvalidArgument (see `.field`; `LocalError` if detected
+locally), Overloaded, and Unavailable or its subclasses Sealed, Uninitialized and NoLeader after the configured retries.
+Writes can also raise OutcomeUnknown. Each docstring lists any other errors.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Results = list[KvSecret | HoldfastError]
-"""What `get_many` returns."""
+"""The return type of `get_many`."""
 
 
 class Run(Protocol):
-    """Makes a call and waits for its result."""
+    """Executes a call and returns its result."""
 
     def __call__(self, call: Call[T], /) -> T: ...
 
 
 class Kv:
-    """Versioned secrets (the meanings of Vault's KV version 2). On a mount that keeps none each method raises
-    FailedPrecondition: use `client.logical` there.
+    """Versioned secrets, with the semantics of Vault's KV version 2.
 
-    Each method takes the path below `mount`, the engine's mount. Reads are linearizable on every node; with
-    `stale=True` they may lag and need no quorum. Writes take effect once, however often they are retried.
+    Paths are relative to `mount`. On any other kind of mount, each method raises FailedPrecondition; use
+    `client.logical` there. Reads are linearizable on every node; with `stale=True` they may lag but need no quorum.
+    Retries of a write are idempotent.
     """
 
     def __init__(self, run: Run, watch: Callable[[Call[KvEvent]], KvWatch] | None = None) -> None:
@@ -43,28 +43,29 @@ class Kv:
         self._watch = watch
 
     def put(self, path: str, data: Mapping[str, Any], *, cas: int | None = None, mount: str = "secret") -> KvVersion:
-        """Write a new version and return what it became. `data` is a JSON object, at most 1 MiB in UTF-8.
+        """Write a new version and return its metadata. `data` is a JSON object of at most 1 MiB in UTF-8.
 
-        cas: the version that must be the current one; 0 when the secret must not exist yet. None asks for nothing.
-        Raises Conflict when `cas` does not match.
+        cas: check-and-set: the expected current version, 0 if the secret must not exist, or None for no check.
+
+        Raises Conflict if `cas` does not match.
 
             client.kv.put("myapp/db", {"username": "admin", "port": 5432}, cas=0)
         """
         return self._run(kv.put(mount, path, data, cas))
 
     def patch(self, path: str, data: Mapping[str, Any], *, cas: int | None = None, mount: str = "secret") -> KvVersion:
-        """Apply a JSON merge patch (RFC 7396) to the current version; None removes a member.
+        """Apply a JSON merge patch (RFC 7396) to the current version. A value of None removes a key.
 
-        Raises NotFound when there is no current version, Conflict when `cas` does not match.
+        Raises NotFound if there is no current version, and Conflict if `cas` does not match.
 
             client.kv.patch("myapp/db", {"port": 5433, "old_member": None})
         """
         return self._run(kv.patch(mount, path, data, cas))
 
     def get(self, path: str, *, version: int = 0, stale: bool = False, mount: str = "secret") -> KvSecret:
-        """Read a version; 0 means the current one. `data` is None when it is deleted or destroyed.
+        """Read a version of a secret; 0 means the current one. `data` is None if it is deleted or destroyed.
 
-        Raises NotFound when nothing was ever written there, or the version is not kept any more.
+        Raises NotFound if the secret does not exist or the version is no longer retained.
 
             password = client.kv.get("myapp/db").data["password"]
         """
@@ -73,8 +74,10 @@ class Kv:
     def get_many(
         self, paths: Iterable[str | tuple[str, int]], *, stale: bool = False, mount: str = "secret"
     ) -> Results:
-        """Read many secrets in few calls, each a path or a (path, version). The results are in the order of `paths`;
-        one that cannot be read is its error, returned and not raised.
+        """Read many secrets in batches. Each item is a path or a (path, version) tuple.
+
+        The results are in the order of `paths`. For a secret that cannot be read, the error is returned instead of
+        raised.
 
             db, cache = client.kv.get_many(["myapp/db", ("myapp/cache", 3)])
         """
@@ -90,10 +93,13 @@ class Kv:
         filtered: bool = False,
         mount: str = "secret",
     ) -> Iterator[str]:
-        """The names directly below `path`, fetched page by page; a name ending in "/" has names below it.
+        """Yield the keys directly under `path`, fetching them in pages. A key that ends in "/" is a folder.
 
-        Not in alphabetical order, because names are encrypted on disk. page_size: 0 means 1,000. recursive: the paths
-        of all secrets at any depth instead. filtered: without what the token may neither read nor list below.
+        The order is not alphabetical, because names are encrypted on disk.
+
+        page_size: keys per request; 0 means 1,000.
+        recursive: yield the paths of secrets at every depth.
+        filtered: omit keys that the token can neither read nor list.
 
             names = sorted(client.kv.list("myapp"))
         """
@@ -107,28 +113,28 @@ class Kv:
                 return
 
     def delete(self, path: str, versions: Sequence[int] = (), *, mount: str = "secret") -> None:
-        """Delete versions, by default the current one. `undelete` brings them back.
+        """Soft-delete versions, by default the current one. `undelete` restores them.
 
         client.kv.delete("myapp/db", [3, 4])
         """
         self._run(kv.delete(mount, path, versions))
 
     def undelete(self, path: str, versions: Sequence[int], *, mount: str = "secret") -> None:
-        """Bring deleted versions back.
+        """Restore soft-deleted versions.
 
         client.kv.undelete("myapp/db", [3])
         """
         self._run(kv.undelete(mount, path, versions))
 
     def destroy(self, path: str, versions: Sequence[int], *, mount: str = "secret") -> None:
-        """Remove the data of versions for good.
+        """Permanently destroy the data of versions.
 
         client.kv.destroy("myapp/db", [1, 2])
         """
         self._run(kv.destroy(mount, path, versions))
 
     def get_metadata(self, path: str, *, stale: bool = False, mount: str = "secret") -> KvMetadata:
-        """Read all that is known about a secret except its data. Raises NotFound when nothing was ever written there.
+        """Read a secret's metadata. Raises NotFound if the secret does not exist.
 
         print(client.kv.get_metadata("myapp/db").current_version)
         """
@@ -144,11 +150,12 @@ class Kv:
         custom_metadata: Mapping[str, str] | None = None,
         mount: str = "secret",
     ) -> None:
-        """Change how a secret is kept; what is None stays as it is.
+        """Update a secret's metadata. Arguments that are None are unchanged.
 
-        max_versions: how many versions are kept; 0 means the default of 10. cas_required: refuse puts without `cas`.
-        delete_version_after: new versions are deleted when they are that old; 0 for never.
-        custom_metadata: replaces the whole map; at most 64 keys of 128 bytes with values of 512 bytes.
+        max_versions: the number of versions to keep; 0 means the default of 10.
+        cas_required: reject writes without `cas`.
+        delete_version_after: soft-delete new versions after this duration; 0 means never.
+        custom_metadata: replaces the whole map; at most 64 entries, with keys up to 128 bytes and values up to 512.
 
             client.kv.put_metadata("myapp/db", max_versions=20, custom_metadata={"owner": "payments"})
         """
@@ -163,7 +170,7 @@ class Kv:
         self._run(call)
 
     def delete_metadata(self, path: str, *, mount: str = "secret") -> None:
-        """Remove a secret whole: all versions and their metadata, for good.
+        """Permanently delete a secret with all its versions and metadata.
 
         client.kv.delete_metadata("myapp/db")
         """
@@ -178,12 +185,14 @@ class Kv:
         heartbeat_s: float = 10.0,
         mount: str = "secret",
     ) -> KvWatch:
-        """Watch for changes as they happen: of secrets, and of all that is below folders ("" for the whole mount).
-        Data is not sent: read it where it is wanted. At most 100 paths and folders together.
+        """Watch secrets, and everything under `folders` ("" is the whole mount), for changes.
 
-        since: the `revision` of an earlier watch, to get first what has changed since. heartbeat_s: how often to
-        get a sign that nothing was missed, from 1 to 60 seconds. Raises Unimplemented, when it is iterated over, where
-        the nodes are older than this call.
+        Events contain no secret data; read the secret to get it. At most 100 paths and folders can be watched.
+
+        since: the `revision` of an earlier watch; changes after it are reported first.
+        heartbeat_s: the interval, from 1 to 60 seconds, of heartbeats that confirm no change was missed.
+
+        Iteration raises Unimplemented if the nodes are too old to support watches.
 
             for event in client.kv.watch(["myapp/db"], folders=["shared"]):
                 print(event.kind, event.path, event.version)
@@ -193,41 +202,41 @@ class Kv:
 
 
 class Logical:
-    """Any engine by path, as Vault's HTTP API has it: `secret/data/myapp/db`, `auth/token/lookup-self`."""
+    """Access to any engine by its path in Vault's HTTP API: `secret/data/myapp/db`, `auth/token/lookup-self`."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
 
     def read(self, path: str, data: Mapping[str, Any] | None = None, *, stale: bool = False) -> LogicalResponse:
-        """Read a path. `data`: the operation's parameters. Raises NotFound.
+        """Read a path, with `data` as the parameters. Raises NotFound.
 
         policies = client.logical.read("auth/token/lookup-self").data["policies"]
         """
         return self._run(logical.read(path, data, stale=stale))
 
     def list(self, path: str, data: Mapping[str, Any] | None = None, *, stale: bool = False) -> LogicalResponse:
-        """List the names below a path, in `data["keys"]`.
+        """List the keys under a path. They are returned in `data["keys"]`.
 
         names = client.logical.list("secret/metadata/myapp").data["keys"]
         """
         return self._run(logical.list_(path, data, stale=stale))
 
     def write(self, path: str, data: Mapping[str, Any] | None = None) -> LogicalResponse:
-        """Create or update a path. Takes effect once, however often it is retried.
+        """Create or update the data at a path. Retries are idempotent.
 
         client.logical.write("secret/data/myapp/db", {"data": {"username": "admin"}})
         """
         return self._run(logical.write(path, data))
 
     def patch(self, path: str, data: Mapping[str, Any] | None = None) -> LogicalResponse:
-        """Change a part of what a path holds.
+        """Update part of the data at a path.
 
         client.logical.patch("secret/data/myapp/db", {"data": {"port": 5433}})
         """
         return self._run(logical.patch(path, data))
 
     def delete(self, path: str, data: Mapping[str, Any] | None = None) -> LogicalResponse:
-        """Delete a path.
+        """Delete the data at a path.
 
         client.logical.delete("secret/data/myapp/db")
         """

@@ -1,4 +1,4 @@
-"""What the asyncio client offers: the blocking methods with `await`, with their arguments and docstrings."""
+"""The asyncio client's API: awaitable versions of the blocking methods, with the same signatures and docstrings."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 class RunAsync(Protocol):
-    """Makes a call and awaits its result."""
+    """Executes a call and awaits its result."""
 
     async def __call__(self, call: Call[T], /) -> T: ...
 
 
 def documented_as(blocking: Callable[..., Any]) -> Callable[[F], F]:
-    """Gives a method the docstring of its blocking twin."""
+    """Return a decorator that copies the docstring of the blocking method."""
 
     def decorate(method: F) -> F:
         method.__doc__ = blocking.__doc__
@@ -39,7 +39,7 @@ def documented_as(blocking: Callable[..., Any]) -> Callable[[F], F]:
 
 
 def awaited(blocking: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
-    """The method of a group that awaits the one call which its blocking twin makes."""
+    """Return an async version of a blocking API method that makes exactly one call."""
 
     @functools.wraps(blocking)
     async def method(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -51,7 +51,7 @@ def awaited(blocking: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[
 
 
 class AsyncKv:
-    """`Kv` of the blocking client, to be awaited. Several `get` that begin together are one call."""
+    """The asyncio version of `Kv`. Concurrent `get` calls are batched into one request."""
 
     def __init__(self, run: RunAsync, watch: Callable[[Call[KvEvent]], AsyncKvWatch] | None = None) -> None:
         self._run = run
@@ -114,7 +114,7 @@ class AsyncKv:
 
 
 class AsyncSys:
-    """`Sys` of the blocking client, to be awaited."""
+    """The asyncio version of `Sys`."""
 
     def __init__(self, run: RunAsync) -> None:
         self._run = run
@@ -130,7 +130,7 @@ class AsyncSys:
 
 
 class AsyncRaft:
-    """`Raft` of the blocking client, to be awaited."""
+    """The asyncio version of `Raft`."""
 
     def __init__(self, run: RunAsync) -> None:
         self._run = run
@@ -145,7 +145,7 @@ class AsyncRaft:
 
 
 class AsyncLogical:
-    """`Logical` of the blocking client, to be awaited."""
+    """The asyncio version of `Logical`."""
 
     def __init__(self, run: RunAsync) -> None:
         self._run = run

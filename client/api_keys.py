@@ -1,4 +1,4 @@
-"""What the clients offer for the cluster's keys: rekey, root tokens, rotation; blocking, and to be awaited."""
+"""The key management API of both clients: rekey, root token generation and key rotation."""
 
 from __future__ import annotations
 
@@ -12,8 +12,11 @@ from holdfast.client.key_results import KeyStatus, NewShares, RekeyStatus, RootS
 
 
 class Keys:
-    """The cluster's keys. Shares need no token; neither do `rekey_status` and the calls for a root token. All others
-    need one with `sudo`."""
+    """Key management.
+
+    Submitting key shares, `rekey_status` and the `root_*` methods need no token. All other methods need a token with
+    `sudo`.
+    """
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -27,10 +30,12 @@ class Keys:
         pgp_keys: Sequence[str] = (),
         age_recipients: Sequence[str] = (),
     ) -> RekeyStatus:
-        """Begin a rekey: new shares over the same root key. verify: whether the new shares must be seen to work before
-        they count. pgp_keys, age_recipients: one for each share, which is then handed out encrypted.
+        """Start a rekey, which generates new key shares for the same root key.
 
-        Raises FailedPrecondition when one is under way.
+        verify: require a threshold of the new shares to be submitted before they become active.
+        pgp_keys, age_recipients: public keys to encrypt the new shares to, one per share.
+
+        Raises FailedPrecondition if a rekey is already in progress.
 
             nonce = client.keys.rekey_init(shares=5, threshold=3).nonce
         """
@@ -39,80 +44,82 @@ class Keys:
         )
 
     def rekey_status(self) -> RekeyStatus:
-        """The rekey under way, if any, and the set of shares in force.
+        """Return the status of any rekey in progress, and the ID of the active set of shares.
 
         print(client.keys.rekey_status().set_id)
         """
         return self._run(keys.rekey_status())
 
     def rekey_update(self, share: str, nonce: str) -> RekeyStatus | NewShares:
-        """Give one of the shares in force. The answer to the one that reaches the threshold is the only copy of the new
-        shares. Raises ShareRejected, FailedPrecondition.
+        """Submit a current key share.
+
+        The call that reaches the threshold returns the only copy of the new shares. Raises ShareRejected or
+        FailedPrecondition.
 
             step = client.keys.rekey_update(share, nonce)
         """
         return self._run(keys.rekey_update(share, nonce))
 
     def rekey_verify(self, share: str, nonce: str) -> tuple[RekeyStatus, bool]:
-        """Give one of the new shares, under the verification's nonce. Returns the status, and whether the new shares
-        are in force.
+        """Submit a new key share with the verification nonce. Return the status, and whether the new shares are active.
 
-            status, done = client.keys.rekey_verify(new_share, made.verification_nonce)
+        status, done = client.keys.rekey_verify(new_share, made.verification_nonce)
         """
         return self._run(keys.rekey_verify(share, nonce))
 
     def rekey_cancel(self, *, verification: bool = False) -> RekeyStatus:
-        """End a rekey; the shares in force stay so. verification: only begin the verification anew.
+        """Cancel a rekey, leaving the current shares valid. With `verification`, only restart the verification.
 
         client.keys.rekey_cancel()
         """
         return self._run(keys.rekey_cancel(verification=verification))
 
     def rekey_recover(self, nonce: str, provider: str) -> NewShares:
-        """Make the new shares of the rekey under way without the current ones, which are lost: with the root key that
-        the named unseal provider opens.
+        """Generate the new shares of the rekey in progress when the current shares are lost.
+
+        The named auto-unseal provider unwraps the root key instead.
 
             made = client.keys.rekey_recover(nonce, "kms")
         """
         return self._run(keys.rekey_recover(nonce, provider))
 
     def root_init(self, *, otp: str = "", pgp_key: str = "") -> RootStatus:
-        """Begin the generation of a root token. otp: empty to have one made, which is in the answer.
+        """Start root token generation. If `otp` is empty, a one-time password is generated and returned.
 
         began = client.keys.root_init()
         """
         return self._run(keys.root_init(otp, pgp_key))
 
     def root_status(self) -> RootStatus:
-        """The generation under way, if any.
+        """Return the status of any root token generation in progress.
 
         print(client.keys.root_status().progress)
         """
         return self._run(keys.root_status())
 
     def root_update(self, share: str, nonce: str) -> RootStatus:
-        """Give a share. The answer to the one that reaches the threshold is the only copy of the encoded token.
+        """Submit a key share. The call that reaches the threshold returns the only copy of the encoded token.
 
         done = client.keys.root_update(share, began.nonce)
         """
         return self._run(keys.root_update(share, nonce))
 
     def root_cancel(self) -> RootStatus:
-        """End a generation.
+        """Cancel root token generation.
 
         client.keys.root_cancel()
         """
         return self._run(keys.root_cancel())
 
     def rotate(self) -> KeyStatus:
-        """Make a new key term, which encrypts from then on.
+        """Rotate the data encryption key. New writes use the new key term.
 
         print(client.keys.rotate().term)
         """
         return self._run(keys.rotate())
 
     def status(self) -> KeyStatus:
-        """The active key term, its use, and how far data was brought under it.
+        """Return the active key term, its encryption count, and the progress of re-encryption.
 
         print(client.keys.status().encryptions)
         """
@@ -127,9 +134,10 @@ class Keys:
         rate: int | None = None,
         keep_terms: int | None = None,
     ) -> KeyStatus:
-        """Change when the keyring rotates by itself; what is None stays. interval: 0 for no rotation by age.
+        """Configure automatic key rotation. None leaves a setting unchanged; an `interval` of 0 disables rotation by
+        age.
 
-        client.keys.configure_rotation(interval=timedelta(days=90))
+            client.keys.configure_rotation(interval=timedelta(days=90))
         """
         return self._run(
             keys.configure_rotation(
@@ -143,7 +151,7 @@ class Keys:
 
 
 class AsyncKeys:
-    """`Keys` of the blocking client, to be awaited."""
+    """The asyncio version of `Keys`."""
 
     def __init__(self, run: RunAsync) -> None:
         self._run = run

@@ -1,7 +1,7 @@
-"""Where a client connects and as whom: settings from the environment, from the token file, or given in code.
+"""Client settings, from code, the environment and the token file.
 
-Every `HOLDFAST_*` variable falls back to its `VAULT_*` twin, and that one to `BAO_*`. An empty variable counts as
-unset.
+Each `HOLDFAST_*` variable falls back to the `VAULT_*` and then the `BAO_*` variable of the same name. An empty variable
+counts as unset.
 """
 
 from __future__ import annotations
@@ -22,31 +22,32 @@ DEFAULT_ADDRESS = "127.0.0.1:8200"
 DEFAULT_PORT = 8200
 TOKEN_FILE_NAME = ".holdfast-token"  # noqa: S105  a file name
 TOKEN_BYTES_MAX = 8192
-"""The longest token file that is read, in bytes."""
+"""The maximum size of a token or a token file, in bytes."""
 
 _PREFIXES = ("HOLDFAST", "VAULT", "BAO")
 
 
 @dataclass(frozen=True)
 class ClientConfig:
-    """Everything a client needs to know. Immutable; make a changed copy with `dataclasses.replace`.
+    """The settings of a client. Immutable; use `dataclasses.replace` to derive a changed copy.
 
-    addresses: nodes' API ports, `host:port` or `https://host:port`; one comma-separated string or a sequence. The
-        first is used until it fails; calls that concern one node (seal status, unseal, seal, health) always go to it.
-    token: sent with every call; never shown by repr.
-    ca_file: PEM file of the cluster's CA; None for gRPC's built-in public roots.
-    client_cert_file, client_key_file: PEM files, both or neither.
-    tls_server_name: the name to expect in the nodes' certificates instead of the address.
-    namespace: the namespace that every call is about, such as "team/web"; empty for the root.
-    wrap_ttl_s: have engines' answers wrapped for so long, in whole seconds; 0 for answers as they are.
-    timeout_s: the longest a call may take, all its attempts and waits included.
-    attempt_timeout_s: how long one of several nodes may stay silent before the next one is asked. It doubles when all
-        of them were silent that long, so that a slow cluster is waited for.
-    max_retries: how often a call is repeated after a wait. Going on to a node not yet asked is not a repetition.
-    mfa: codes of second factors, each `METHOD:CODE`, several separated by commas, for paths whose policies want one.
-    hedged_reads: whether `AsyncClient` asks a second node as well when a read takes longer than most, where there are
-        several addresses. The first answer counts, and at most 5 % of the reads are asked twice. Each takes a use of a
-        token that has a limited number of them.
+    addresses: the nodes' API addresses, `host:port` or `https://host:port`, as a sequence or a comma-separated string.
+        The first is used until it fails. Calls about one node (seal status, unseal, seal, health) always go to the
+        first.
+    token: sent with every call; omitted from repr.
+    ca_file: the cluster's CA certificate (PEM), or None for gRPC's built-in public roots.
+    client_cert_file, client_key_file: the client certificate and its key (PEM); set both or neither.
+    tls_server_name: the name to verify in the nodes' certificates instead of the host in the address.
+    namespace: the namespace of every call, such as "team/web"; empty for the root namespace.
+    wrap_ttl_s: the TTL for response wrapping, in whole seconds; 0 disables wrapping.
+    timeout_s: the deadline of a call, including all retries.
+    attempt_timeout_s: with several addresses, how long to wait for one node before trying the next. It doubles each
+        time all nodes have timed out, to allow for a slow cluster.
+    max_retries: the maximum number of retries after a backoff. Failing over to an untried node does not count.
+    mfa: comma-separated `METHOD:CODE` passcodes, for paths whose policies require MFA.
+    hedged_reads: with several addresses, whether `AsyncClient` also sends an unusually slow read to a second node and
+        uses the first response. At most 5 % of reads are hedged. Each extra request consumes one use of a use-limited
+        token.
     """
 
     addresses: str | Sequence[str] = (DEFAULT_ADDRESS,)
@@ -67,34 +68,34 @@ class ClientConfig:
         given = self.addresses.split(",") if isinstance(self.addresses, str) else list(self.addresses)
         parsed = tuple(dict.fromkeys(parse_address(address) for address in given if address.strip()))
         if not parsed:
-            raise LocalError("no address of a node was given; set HOLDFAST_ADDR to host:port.", field="addresses")
+            raise LocalError("no node address was given; set HOLDFAST_ADDR to host:port.", field="addresses")
         object.__setattr__(self, "addresses", parsed)
         object.__setattr__(self, "token", checked_token(self.token) if self.token else "")
         if (self.client_cert_file is None) != (self.client_key_file is None):
             raise LocalError(
-                "a client certificate needs its key and the other way round; set both or neither.",
+                "the client certificate and its key must be set together; set both or neither.",
                 field="client_key_file" if self.client_key_file is None else "client_cert_file",
             )
         for name in ("timeout_s", "attempt_timeout_s"):
             if not 0 < getattr(self, name) <= 86_400:
                 raise LocalError(f"{name} must be more than 0 and at most 86,400 seconds.", field=name)
         if not (self.wrap_ttl_s == 0 or 1 <= self.wrap_ttl_s <= 10**10):
-            raise LocalError("wrap_ttl_s must be 0, for none, or at least a second.", field="wrap_ttl_s")
+            raise LocalError("wrap_ttl_s must be 0 (no wrapping) or at least 1 second.", field="wrap_ttl_s")
         if not 0 <= self.max_retries <= 1000:
             raise LocalError("max_retries must be from 0 to 1,000.", field="max_retries")
         namespace = self.namespace.strip().strip("/")
         if not re.fullmatch(r"[!-~]{0,1024}", namespace):
             raise LocalError(
-                "the namespace is too long or holds characters that none has; write names separated by slashes.",
+                "the namespace is too long or contains invalid characters; use names separated by slashes.",
                 field="namespace",
             )
         if self.mfa and not re.fullmatch(r"[!-~ ]+:[!-~ ]+", self.mfa):
-            raise LocalError("a code of a second factor is written as METHOD:CODE.", field="mfa")
+            raise LocalError("an MFA passcode must have the form METHOD:CODE.", field="mfa")
         object.__setattr__(self, "namespace", "" if namespace == "root" else namespace)
 
     @property
     def targets(self) -> tuple[str, ...]:
-        """The addresses as `host:port`, without repetitions, in the order given."""
+        """The addresses as `host:port`, in the given order and without duplicates."""
         assert not isinstance(self.addresses, str)
         return tuple(self.addresses)
 
@@ -102,10 +103,11 @@ class ClientConfig:
     def from_environment(
         cls, environment: Mapping[str, str] | None = None, *, home: Path | None = None, **overrides: Any
     ) -> Self:
-        """Settings from `environment` (the process's own by default); `overrides` win where they are not None.
+        """Read the settings from `environment` (by default the process's). `overrides` that are not None take
+        precedence.
 
-        Without a token in either, the token file in `home` is read, if there is one.
-        Raises LocalError for a value that cannot be understood or a token file that others can read.
+        If neither has a token, the token file in `home` is read if it exists. Raises LocalError for an invalid value,
+        or for a token file that other users can access.
         """
         env = os.environ if environment is None else environment
         settings: dict[str, Any] = {}
@@ -141,43 +143,41 @@ class ClientConfig:
 
 
 def lookup(environment: Mapping[str, str], name: str) -> str:
-    """The value of `HOLDFAST_<name>`, else of `VAULT_<name>`, else of `BAO_<name>`, else an empty string."""
+    """Return the first non-empty of `HOLDFAST_<name>`, `VAULT_<name>` and `BAO_<name>`, or an empty string."""
     return next((value for prefix in _PREFIXES if (value := environment.get(f"{prefix}_{name}", "").strip())), "")
 
 
 def parse_address(text: str, port: int = DEFAULT_PORT) -> str:
-    """`host:port` for an address as people write it: with or without `https://`, with `port` where none is said.
+    """Normalize an address to `host:port`. The `https://` prefix is optional, and `port` is the default port.
 
-    Raises LocalError for a plain-text URL, a path, or a port that is none.
+    Raises LocalError for another scheme, a path, or an invalid port.
     """
     address = text.strip()
     scheme, separator, rest = address.partition("://")
     if separator:
         if scheme.lower() != "https":
-            raise LocalError(f"{address}: Holdfast speaks TLS only; write https://host:port.", field="addresses")
+            raise LocalError(f"{address}: Holdfast requires TLS; use https://host:port.", field="addresses")
         address = rest.rstrip("/")
     match = re.fullmatch(r"(\[[0-9a-fA-F:.]+(?:%\w+)?\]|[^\s:/@\[\]]+)(?::(\d{1,5}))?", address)
     if match is None or not 0 < int(match[2] or port) < 65536:
         raise LocalError(
-            f"{text.strip()!r} is not an address; write host:port or https://host:port.", field="addresses"
+            f"{text.strip()!r} is not a valid address; use host:port or https://host:port.", field="addresses"
         )
     return f"{match[1]}:{int(match[2] or port)}"
 
 
 def checked_token(text: str) -> str:
-    """The token without white space around it. Raises LocalError when it cannot be one; never shows it."""
+    """Return the token without surrounding whitespace. Raises LocalError, without the token, if it is malformed."""
     token = text.strip()
     if not token or len(token) > TOKEN_BYTES_MAX or not token.isascii() or not token.isprintable() or " " in token:
-        raise LocalError(
-            "the token is empty, too long or holds characters that no token has. Copy it again.", field="token"
-        )
+        raise LocalError("the token is empty, too long or contains invalid characters. Copy it again.", field="token")
     return token
 
 
 def read_token_file(path: Path) -> str:
-    """The token stored at `path`, or an empty string when there is no such file.
+    """Return the token stored at `path`, or an empty string if the file is missing or empty.
 
-    Raises LocalError when others than the owner may read the file or it holds no token.
+    Raises LocalError if other users can access the file or the token is malformed.
     """
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
@@ -190,13 +190,13 @@ def read_token_file(path: Path) -> str:
     except FileNotFoundError:
         return ""
     except OSError as problem:
-        raise LocalError(f"the token file {path} cannot be read: {problem.strerror}.", field="token") from None
+        raise LocalError(f"cannot read the token file {path}: {problem.strerror}.", field="token") from None
     if not stat.S_ISREG(mode):
         raise LocalError(f"the token file {path} is not a regular file. Remove it and log in again.", field="token")
     if not usable:
         raise LocalError(
-            f"the token file {path} can be used by others (mode {stat.S_IMODE(mode):04o}), so it is not used here. "
-            f"Run `chmod 600 {path}`, and revoke the token if others may have seen it.",
+            f"the token file {path} is accessible to other users (mode {stat.S_IMODE(mode):04o}), so it was"
+            f" not used. Run `chmod 600 {path}`, and revoke the token if others may have seen it.",
             field="token",
         )
     if not content.strip():
@@ -205,7 +205,7 @@ def read_token_file(path: Path) -> str:
 
 
 def write_token_file(path: Path, token: str) -> None:
-    """Store `token` at `path`, readable by the owner only, whole or not at all. Raises LocalError when it cannot be."""
+    """Atomically write `token` to `path` with mode 0600. Raises LocalError on failure."""
     partial = path.with_name(f"{path.name}.{os.getpid()}.new")
     try:
         with contextlib.suppress(FileNotFoundError):
@@ -217,4 +217,4 @@ def write_token_file(path: Path, token: str) -> None:
     except OSError as problem:
         with contextlib.suppress(OSError):
             partial.unlink()
-        raise LocalError(f"the token file {path} cannot be written: {problem.strerror}.", field="token") from None
+        raise LocalError(f"cannot write the token file {path}: {problem.strerror}.", field="token") from None

@@ -1,8 +1,8 @@
-"""The demonstration cluster behind `make run`: real nodes on loopback, initialised, unsealed, used and watched.
+"""The demo cluster of `make run`: starts real nodes on loopback, initializes and unseals them, and shows their state.
 
-It stands in for the people and the service manager of a real deployment: it keeps the shares (a real cluster never
-does), unseals at start, and starts a node again that was killed. A node started again after that stays sealed, as it
-would in production, until its shares are given.
+It plays the operators and the service manager of a real deployment: it stores the key shares (which a real cluster
+never does), unseals at startup, and restarts a killed node. As in production, a restarted node stays sealed until the
+shares are entered.
 """
 
 from __future__ import annotations
@@ -30,16 +30,20 @@ ENVIRONMENT_FILE = "env.sh"
 RESTART_AFTER_S = 3.0
 REFRESH_S = 1.0
 DRAWS = 4
-"""How often ports are chosen for a new cluster."""
+"""How many sets of ports are tried for a new cluster."""
 
 
 @click.command()
-@click.option("--nodes", type=click.IntRange(1, 9), default=3, show_default=True, help="How many nodes.")
+@click.option("--nodes", type=click.IntRange(1, 9), default=3, show_default=True, help="Number of nodes.")
 @click.option(
-    "--directory", type=click.Path(path_type=Path), default=Path(".demo"), show_default=True, help="Where it is kept."
+    "--directory",
+    type=click.Path(path_type=Path),
+    default=Path(".demo"),
+    show_default=True,
+    help="Directory of the cluster's files.",
 )
 def main(nodes: int, directory: Path) -> None:
-    """Start a demonstration cluster on loopback and follow it until Ctrl-C.
+    """Start a demo cluster on loopback and show its state until Ctrl-C.
 
     Example: python -m holdfast.client.demo --nodes 5
     """
@@ -51,12 +55,12 @@ def main(nodes: int, directory: Path) -> None:
                 demo.bring_up()
                 demo.follow()
             print(
-                f"\nstopping; the data stays in {directory}/ and `make run` resumes it (rm -r {directory} forgets it)"
+                f"\nstopping; the data stays in {directory}/ and `make run` resumes it (rm -r {directory} deletes it)"
             )
     except KeyboardInterrupt:
         pass
     except (LocalClusterError, errors.HoldfastError) as problem:
-        print(f"the demonstration could not go on: {problem}", file=sys.stderr)
+        print(f"the demo failed: {problem}", file=sys.stderr)
         sys.exit(1)
 
 
@@ -66,8 +70,8 @@ def _cluster(directory: Path, nodes: int) -> Iterator[LocalCluster]:
         cluster = LocalCluster.open(directory)
         if port := next(filter(None, (node.taken_port() for node in cluster.nodes)), None):
             raise PortTaken(
-                f"another program has port {port}. If that is this demonstration in another terminal, paste"
-                f" `. {directory}/{ENVIRONMENT_FILE}` to use it, or end it there first"
+                f"port {port} is in use. If this demo is running in another terminal, run `."
+                f" {directory}/{ENVIRONMENT_FILE}` to use it, or stop it first"
             )
         print(f"resuming the demonstration cluster of {len(cluster.nodes)} nodes in {directory}/")
         with cluster:
@@ -75,13 +79,13 @@ def _cluster(directory: Path, nodes: int) -> Iterator[LocalCluster]:
             cluster.wait_listening()
             yield cluster
         return
-    print(f"making a demonstration cluster of {nodes} nodes in {directory}/ (certificates, configurations)")
+    print(f"creating a demonstration cluster of {nodes} nodes in {directory}/ (certificates, configurations)")
     with new_cluster(directory, nodes, _ports(nodes)) as cluster:
         yield cluster
 
 
 def new_cluster(directory: Path, nodes: int, ports: Sequence[int]) -> LocalCluster:
-    """A new cluster whose nodes listen. Other ports are drawn when another program has taken one meanwhile."""
+    """Create and start a cluster, retrying with other ports if another program takes one first."""
     for draw in range(DRAWS):
         cluster = LocalCluster.create(directory, nodes, ports=ports if draw == 0 else ())
         cluster.start()
@@ -91,7 +95,7 @@ def new_cluster(directory: Path, nodes: int, ports: Sequence[int]) -> LocalClust
             cluster.destroy()
             if draw == DRAWS - 1:
                 raise
-            print(f"{taken}: choosing others")
+            print(f"{taken}: choosing other ports")
         except BaseException:
             cluster.stop()
             raise
@@ -101,7 +105,7 @@ def new_cluster(directory: Path, nodes: int, ports: Sequence[int]) -> LocalClust
 
 
 def _ports(nodes: int) -> list[int]:
-    """8200, 8201, 8202 for the first node, 8210 ... for the second, and so on; others where one of them is taken."""
+    """Return 8200-8202 for the first node, 8210-8212 for the second and so on, or random ports if any is in use."""
     wanted = [8200 + 10 * node + port for node in range(nodes) for port in range(3)]
     with contextlib.ExitStack() as stack:
         try:
@@ -116,7 +120,7 @@ def _ports(nodes: int) -> list[int]:
 
 @dataclass(frozen=True)
 class NodeState:
-    """What the screen shows of a node."""
+    """One row of the status table."""
 
     node_id: str
     address: str
@@ -126,7 +130,7 @@ class NodeState:
 
 
 class Demo:
-    """The one who runs the demonstration."""
+    """Operates the demo cluster."""
 
     def __init__(self, cluster: LocalCluster) -> None:
         self.cluster = cluster
@@ -135,7 +139,7 @@ class Demo:
         self._ended_at: dict[str, float] = {}
 
     def bring_up(self) -> None:
-        """Initialise where it is needed, unseal every node, use it once, and say how to go on."""
+        """Initialize the cluster if necessary, unseal every node, run sample commands, and print instructions."""
         initialized = self.shares_file.exists()
         if not initialized:
             self._initialize()
@@ -153,7 +157,7 @@ class Demo:
         self._print_lines_to_paste()
 
     def follow(self) -> None:
-        """Show the nodes' states until interrupted, and start ended nodes again."""
+        """Show the nodes' states until interrupted, and restart nodes that exit."""
         interactive = sys.stdout.isatty()
         shown: list[NodeState] = []
         while True:
@@ -168,33 +172,34 @@ class Demo:
 
     def _initialize(self) -> None:
         try:
-            made = self.cluster.initialize(shares=5, threshold=3)
+            result = self.cluster.initialize(shares=5, threshold=3)
         except errors.AlreadyInitialized:
             raise LocalClusterError(
-                f"{self.shares_file} is gone, so this demonstration cannot unseal its nodes; "
-                f"rm -r {self.cluster.directory} starts over"
+                f"{self.shares_file} is missing, so the demo cannot unseal its nodes; rm -r"
+                f" {self.cluster.directory} starts over"
             ) from None
-        _write_private(self.shares_file, "".join(f"{share}\n" for share in made.shares))
+        _write_private(self.shares_file, "".join(f"{share}\n" for share in result.shares))
         environment = {
             "HOLDFAST_ADDR": ",".join(self.cluster.addresses),
             "HOLDFAST_CACERT": str(self.cluster.ca_file.resolve()),
-            "HOLDFAST_TOKEN": made.root_token,
+            "HOLDFAST_TOKEN": result.root_token,
             **{f"NODE_{number}": node.api_address for number, node in enumerate(self.cluster.nodes, 1)},
         }
         exports = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in environment.items())
         path = f'export PATH={shlex.quote(str(Path(sys.executable).parent))}:"$PATH"\n'
         _write_private(self.environment_file, exports + path)
         print("\ninitialised with 5 shares, any 3 of which unseal a node; they are shown this once:\n")
-        for number, share in enumerate(made.shares, 1):
+        for number, share in enumerate(result.shares, 1):
             print(f"  share {number}  {share}")
-        print(f"\n  root token  {made.root_token}\n")
+        print(f"\n  root token  {result.root_token}\n")
         _warn(
-            f"WARNING: for this demonstration ONLY, shares and root token are also kept in {self.cluster.directory}/ "
-            "(mode 0600).\nOn a real cluster give each share to another person and store none of them beside the data."
+            "WARNING: for this demonstration ONLY, the shares and the root token are also stored in"
+            f" {self.cluster.directory}/ (mode 0600).\nOn a real cluster, give each share to a different"
+            " person and store none of them with the data."
         )
 
     def _show(self, *arguments: str) -> None:
-        """Run the command that a user would type, and show it with what it prints."""
+        """Print and run a `holdfast` command."""
         print(f"\n$ holdfast {shlex.join(arguments)}", flush=True)
         environment = {**os.environ, **_exports(self.environment_file)}
         subprocess.run(  # noqa: S603
@@ -233,12 +238,12 @@ Ctrl-C stops the cluster.
     def _state(self, node: LocalNode) -> NodeState:
         pid = str(node.process.pid) if node.running and node.process is not None else "-"
         if not node.running:
-            return NodeState(node.node_id, node.api_address, pid, "down", f"starts again in {RESTART_AFTER_S:.0f} s")
+            return NodeState(node.node_id, node.api_address, pid, "down", f"restarts in {RESTART_AFTER_S:.0f} s")
         try:
             with self.cluster.client(node.api_address, timeout_s=REFRESH_S) as client:
                 status = client.sys.seal_status()
         except errors.HoldfastError:
-            return NodeState(node.node_id, node.api_address, pid, "starting", "no answer yet")
+            return NodeState(node.node_id, node.api_address, pid, "starting", "no response yet")
         if not status.initialized:
             return NodeState(node.node_id, node.api_address, pid, status.role, "not initialised")
         seal = f"SEALED ({status.progress} of {status.threshold} shares given)" if status.sealed else "unsealed"

@@ -1,4 +1,4 @@
-"""Durations as people write them: `90`, `90s`, `500ms`, `1h30m`, in settings and command options."""
+"""Parsing and formatting of durations in settings and flags: `90`, `90s`, `500ms`, `1h30m`."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from holdfast.common.durations import UNIT_S, parse_seconds
 
 
 def parse_duration(text: str, *, field: str) -> timedelta:
-    """The duration that `text` says. A number without a unit means seconds.
+    """Parse a duration. A number without a unit means seconds.
 
-    Raises LocalError, naming `field`, for anything else, negative durations included.
+    Raises LocalError, naming `field`, for an invalid or negative duration.
     """
     found = parse_seconds(text.strip())
     if found is None:
-        raise LocalError(f"{field}: {text!r} is not a duration; write for example 30s, 1h30m or 500ms.", field=field)
+        raise LocalError(f"{field}: {text!r} is not a duration; use a value such as 30s, 1h30m or 500ms.", field=field)
     try:
         return timedelta(seconds=float(found))
     except OverflowError:
@@ -24,7 +24,7 @@ def parse_duration(text: str, *, field: str) -> timedelta:
 
 
 def format_duration(duration: timedelta) -> str:
-    """The shortest spelling in whole units that `parse_duration` reads back, e.g. `1h30m`; `0s` for none."""
+    """Format a duration in the shortest form that `parse_duration` accepts, such as `1h30m` or `0s`."""
     rest = Decimal(round(duration.total_seconds() * 1000)) / 1000
     parts = []
     for unit in ("h", "m", "s", "ms"):

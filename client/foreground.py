@@ -1,4 +1,4 @@
-"""What a program that runs below this one has to do with signals."""
+"""Signal handling and job control for a child program."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 
 
 def is_in_front() -> bool:
-    """Whether a terminal sends its signals here. One that a key has made has then reached the program, too."""
+    """Return whether this process is in the terminal's foreground group, whose members all get keyboard signals."""
     try:
         with open("/dev/tty", "rb") as terminal:
             return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
@@ -19,17 +19,19 @@ def is_in_front() -> bool:
 
 
 def stop_along(process: subprocess.Popen[bytes]) -> None:
-    """Until a program ends: while it is stopped, by Ctrl-Z or as a shell does for `suspend`, this process is, too. The
-    shell above sees only this one, and would not take its terminal back."""
-    with contextlib.suppress(OSError):  # it has ended, and another thread has seen it; or a sandbox cannot tell
+    """Stop this process whenever the child is stopped (by Ctrl-Z or `suspend`), until the child exits.
+
+    The parent shell sees only this process, and otherwise would not reclaim the terminal.
+    """
+    with contextlib.suppress(OSError):  # another thread reaped the child, or a sandbox lacks waitid
         while True:
             state = os.waitid(os.P_PID, process.pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
             if state is None or state.si_code != os.CLD_STOPPED:
                 return
             if os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WNOHANG) is None:
-                continue  # somebody has stopped both, and both go on
+                continue  # both were stopped and resumed externally
             if _has_terminal():
-                signal.raise_signal(signal.SIGSTOP)  # to this thread, which would otherwise go on for a moment
+                signal.raise_signal(signal.SIGSTOP)  # targets this thread, so that it stops at once
                 process.send_signal(signal.SIGCONT)
 
 
@@ -42,13 +44,13 @@ def _has_terminal() -> bool:
 
 
 def ignored(numbers: Iterable[signal.Signals]) -> list[signal.Signals]:
-    """Which of them this process was started to ignore, as under nohup. To be asked before it handles them."""
+    """Return the signals that this process inherited as ignored, as under nohup. Call it before installing handlers."""
     return [number for number in numbers if signal.getsignal(number) is signal.SIG_IGN]
 
 
 @contextlib.contextmanager
 def ignoring(numbers: Iterable[signal.Signals]) -> Iterator[None]:
-    """While a program is started, which inherits this: a signal that is handled here would have its default there."""
+    """Ignore signals while a child starts, so that it ignores them too. A handled signal reverts to its default."""
     handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
     try:
         yield

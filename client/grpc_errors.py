@@ -1,9 +1,8 @@
-"""What a failed attempt means: the one place that turns a gRPC status into an error of `holdfast.proto.errors`.
+"""Translates a gRPC status into an error of `holdfast.proto.errors`. No other module inspects gRPC statuses.
 
-A node's own errors arrive as google.rpc details and are taken as they are. A status without details comes from gRPC
-itself (nobody listens, the handshake failed, the deadline passed); it has a code and a text in gRPC's words, and the
-text is read here and nowhere else. Where the text is not understood, the attempt counts as one that may have taken
-effect, which is the safe side.
+A node's own errors arrive as google.rpc details and are used unchanged. A status without details comes from gRPC itself
+(connection refused, handshake failure, deadline exceeded), and is classified by its code and text. To be safe, an
+unrecognized status counts as an attempt that may have been applied.
 """
 
 from __future__ import annotations
@@ -29,9 +28,9 @@ _DETAILS_KEY = "grpc-status-details-bin"
 class Failure:
     """One failed attempt.
 
-    error: what the caller gets, should this attempt have been the last.
-    may_have_acted: True unless it is certain that the node did nothing.
-    timed_out: the attempt's own deadline passed, so that a longer one may help.
+    error: the error to raise if this was the last attempt.
+    may_have_acted: True unless the node certainly did nothing.
+    timed_out: the attempt's own deadline passed, so a longer one may help.
     """
 
     error: HoldfastError
@@ -40,7 +39,7 @@ class Failure:
 
 
 class RpcFailure(Protocol):
-    """What sync and asyncio gRPC errors have in common."""
+    """The interface that blocking and asyncio gRPC errors share."""
 
     def code(self) -> grpc.StatusCode: ...
 
@@ -62,22 +61,24 @@ _BY_CODE: dict[grpc.StatusCode, type[HoldfastError]] = {
     grpc.StatusCode.UNAVAILABLE: errors.Unavailable,
     grpc.StatusCode.RESOURCE_EXHAUSTED: errors.Overloaded,
 }
-"""Bare statuses whose meaning is plain. All others (UNKNOWN, INTERNAL, CANCELLED, DATA_LOSS) are broken calls."""
+"""The error class for each unambiguous status code. The others (UNKNOWN, INTERNAL, CANCELLED, DATA_LOSS) count as
+interrupted calls.
+"""
 
 _NOT_CONNECTED = ("failed to connect", "handshake")
-"""gRPC's words for a call that never left this machine, because no connection came about."""
+"""Phrases with which gRPC reports that no connection was established, so the call was never sent."""
 
 
 def translate(failure: RpcFailure, address: str) -> Failure:
-    """The meaning of a gRPC error that a call to `address` ended with."""
+    """Classify the gRPC error of a call to `address`."""
     detailed = _from_details(failure)
     if detailed is not None:
         return detailed
     code, text = failure.code(), " ".join((failure.details() or "").split())
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         error = errors.Unavailable(
-            f"{address} did not answer in time. The node may be down, paused or out of reach of its peers; "
-            "see `holdfast status`, or allow more time with -timeout.",
+            f"{address} did not respond in time. The node may be down, paused or unable to reach its peers;"
+            " see `holdfast status`, or allow more time with -timeout.",
             details={"address": address},
         )
         return Failure(error, may_have_acted=True, timed_out=True)
@@ -85,17 +86,19 @@ def translate(failure: RpcFailure, address: str) -> Failure:
         return _no_connection(text, address)
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:
         return Failure(
-            errors.InvalidArgument(f"the request or its answer is too large for {address}."), may_have_acted=False
+            errors.InvalidArgument(f"the request or its response is too large for {address}."), may_have_acted=False
         )
     cls = _BY_CODE.get(code)
     if cls is not None:
-        return Failure(cls(f"{address} answered {code.name}: {text}"), may_have_acted=False)
-    error = errors.Unavailable(f"the call to {address} broke off ({code.name}: {text}).", details={"address": address})
+        return Failure(cls(f"{address} returned {code.name}: {text}"), may_have_acted=False)
+    error = errors.Unavailable(
+        f"the call to {address} was interrupted ({code.name}: {text}).", details={"address": address}
+    )
     return Failure(error, may_have_acted=True)
 
 
 def _from_details(failure: RpcFailure) -> Failure | None:
-    """The error that a node described with google.rpc details, or None when there is no such description."""
+    """Return the error that a node sent as google.rpc details, or None if there are no such details."""
     status = status_pb2.Status()
     for key, value in failure.trailing_metadata() or ():
         if key == _DETAILS_KEY and isinstance(value, bytes):
@@ -132,7 +135,7 @@ def _from_details(failure: RpcFailure) -> Failure | None:
 
 
 def _no_connection(text: str, address: str) -> Failure:
-    """UNAVAILABLE in gRPC's own words: never connected, no trusted TLS session, or cut off in the middle."""
+    """Classify gRPC's own UNAVAILABLE status: no connection, a TLS failure, or a connection lost during the call."""
     words = text.lower()
     details = {"address": address}
     where = "Is the address right (-address, HOLDFAST_ADDR), and is the node running?"
@@ -144,14 +147,14 @@ def _no_connection(text: str, address: str) -> Failure:
         )
     if "certificate_verify_failed" in words or "certificate verify failed" in words:
         return _tls(
-            f"{address} showed a certificate that the CA in use did not sign or that is no longer valid. "
-            "Name the cluster's CA with -ca-cert or HOLDFAST_CACERT.",
+            f"{address} presented a certificate that the configured CA did not sign or that is no longer"
+            " valid. Specify the cluster's CA with -ca-cert or HOLDFAST_CACERT.",
             address,
         )
     if "hostname verification" in words or "peer name" in words:
         return _tls(
-            f"the certificate of {address} is for another name. "
-            "Use a name that it holds, or say which one to expect with -tls-server-name or HOLDFAST_TLS_SERVER_NAME.",
+            f"the certificate of {address} is for another name. Use a host name from the certificate, or set"
+            " the expected name with -tls-server-name or HOLDFAST_TLS_SERVER_NAME.",
             address,
         )
     if "wrong_version_number" in words or "http_request" in words:
@@ -171,17 +174,17 @@ def _no_connection(text: str, address: str) -> Failure:
         return Failure(error, may_have_acted=False)
     if any(phrase in words for phrase in _NOT_CONNECTED):
         error = errors.Unavailable(
-            f"{address} could not be reached, or did not answer the TLS handshake. {where} "
-            "Port 8201 is for nodes; clients use 8200.",
+            f"{address} could not be reached, or did not complete the TLS handshake. {where} Port 8201 is for"
+            " nodes; clients use 8200.",
             details=details,
         )
         return Failure(error, may_have_acted=False)
-    error = errors.Unavailable(f"the connection to {address} broke during the call.", details=details)
+    error = errors.Unavailable(f"the connection to {address} was lost during the call.", details=details)
     return Failure(error, may_have_acted=True)
 
 
 def expired(address: str) -> TlsFailed:
-    """The error for a node whose certificate has run out."""
+    """Return the error for a node whose certificate has expired."""
     message = (
         f"the certificate of {address} has expired, or this machine's clock is wrong. "
         "Renew it (`holdfastd certs renew`) and send the node SIGHUP; it need not be restarted."

@@ -1,4 +1,4 @@
-"""What the calls on the cluster's keys return. Nothing here shows a share, an OTP or a token in its repr."""
+"""The results of key management calls. No repr shows a share, an OTP or a token."""
 
 from __future__ import annotations
 
@@ -8,9 +8,13 @@ from datetime import datetime
 
 @dataclass(frozen=True)
 class RekeyStatus:
-    """A rekey. nonce: empty when none is under way. set_id, required: of the shares in force; progress: given so far.
+    """The status of a rekey.
 
-    verification_nonce: names the verification under way; verification_progress: new shares given towards `threshold`.
+    set_id, required: the ID and threshold of the active shares.
+    nonce: identifies the rekey in progress; empty if there is none.
+    progress: the number of current shares submitted.
+    verification_nonce: identifies the verification in progress.
+    verification_progress: the number of new shares submitted towards `threshold`.
     """
 
     set_id: str
@@ -28,8 +32,12 @@ class RekeyStatus:
 
 @dataclass(frozen=True)
 class NewShares:
-    """New shares, given this once and kept nowhere. in_force: "yes", "pending" (until verified) or "unknown" (keep both
-    sets and ask for the status). fingerprints: whom each share is encrypted to, in order."""
+    """The only copy of newly generated key shares.
+
+    in_force: whether they are active: "yes", "pending" (until verified) or "unknown" (keep both sets and check the
+        status).
+    fingerprints: the recipient that each share is encrypted to, in order.
+    """
 
     shares: tuple[str, ...] = field(repr=False)
     set_id: str
@@ -41,8 +49,12 @@ class NewShares:
 
 @dataclass(frozen=True)
 class RootStatus:
-    """The generation of a root token. nonce: empty when none is under way. otp: in the answer that began it, when it
-    was made by the cluster. encoded_token: in the answer to the last share."""
+    """The status of root token generation.
+
+    nonce: identifies the attempt in progress; empty if there is none.
+    otp: set only in the first response, and only if the cluster generated it.
+    encoded_token: set only in the response to the last share.
+    """
 
     required: int
     nonce: str = ""
@@ -56,7 +68,7 @@ class RootStatus:
 
 @dataclass(frozen=True)
 class RotationPolicy:
-    """When the keyring rotates by itself, and what becomes of data and keys under old terms."""
+    """The settings for automatic key rotation, re-encryption and the retention of old key terms."""
 
     interval_s: int
     max_encryptions: int
@@ -67,7 +79,7 @@ class RotationPolicy:
 
 @dataclass(frozen=True)
 class Reencryption:
-    """How far the data was brought under a term."""
+    """The progress of re-encrypting data to `target_term`."""
 
     target_term: int
     finished: bool
@@ -79,7 +91,7 @@ class Reencryption:
 
 @dataclass(frozen=True)
 class KeyStatus:
-    """The active key term. encryptions: reserved under it; at least as many as there were."""
+    """The status of the active key term. `encryptions` is the number reserved, an upper bound on those performed."""
 
     term: int
     install_time: datetime | None

@@ -1,8 +1,7 @@
-"""A cluster of real node processes on this machine: for the demonstration, the benchmarks, the chaos harness and tests.
+"""A cluster of real node processes on this machine, for the demo, benchmarks, the chaos harness and tests.
 
-Each node has its own process, data folder, TLS certificate and ports. Nothing here is a stand-in: the processes are
-`holdfastd`, started with the configuration files that an operator would write. They end with the process that started
-them, however it ends (`parent_watch.py`).
+Each node is a `holdfastd` process with its own configuration file, data directory, TLS certificate and ports. The nodes
+exit when the process that started them does, even if it is killed (see `parent_watch.py`).
 """
 
 from __future__ import annotations
@@ -34,9 +33,10 @@ T = TypeVar("T")
 
 
 class LocalCluster:
-    """Nodes node-1 to node-N in one folder, with a certificate authority of their own.
+    """The nodes node-1 to node-N in one directory, with their own CA.
 
-    Use as a context manager to have the processes stopped at the end."""
+    Use it as a context manager to stop the processes on exit.
+    """
 
     def __init__(self, directory: Path, nodes: Sequence[LocalNode]) -> None:
         self.directory = directory
@@ -44,9 +44,9 @@ class LocalCluster:
 
     @classmethod
     def create(cls, directory: Path, count: int, *, ports: Sequence[int] = ()) -> LocalCluster:
-        """Make folders, certificates and configurations for `count` nodes.
+        """Create directories, certificates and configurations for `count` nodes.
 
-        ports: three for each node (client, cluster, metrics); free ones are chosen when empty.
+        ports: three per node (client, cluster, metrics). If empty, free ports are chosen.
         """
         directory.mkdir(parents=True, exist_ok=True)
         directory.chmod(0o700)
@@ -61,7 +61,7 @@ class LocalCluster:
 
     @classmethod
     def found(cls, directory: Path, nodes: Sequence[LocalNode]) -> LocalCluster:
-        """Make a certificate authority, and certificates and configurations for nodes that are placed already."""
+        """Create a CA, and certificates and configurations for the given founding nodes."""
         cluster = cls(directory, nodes)
         _run_daemon(["certs", "create-ca", str(cluster.certs_dir)], *map(cluster._issue, nodes))
         for node in nodes:
@@ -70,7 +70,7 @@ class LocalCluster:
 
     @classmethod
     def open(cls, directory: Path) -> LocalCluster:
-        """The cluster that `create` made in this folder."""
+        """Open the cluster that `create` set up in this directory."""
         manifest: list[dict[str, Any]] = json.loads((directory / MANIFEST).read_text())["nodes"]
         return cls(
             directory,
@@ -82,22 +82,22 @@ class LocalCluster:
 
     @staticmethod
     def exists(directory: Path) -> bool:
-        """Whether `create` finished in this folder."""
+        """Return whether `create` completed in this directory."""
         return (directory / MANIFEST).exists()
 
     @property
     def certs_dir(self) -> Path:
-        """The cluster CA and the nodes' certificates."""
+        """The directory of the cluster CA and the nodes' certificates."""
         return self.directory / "certs"
 
     @property
     def ca_file(self) -> Path:
-        """The certificate that clients trust."""
+        """The CA certificate that clients trust."""
         return self.certs_dir / "ca.crt"
 
     @property
     def addresses(self) -> list[str]:
-        """Every node's client port."""
+        """The API address of every node."""
         return [node.api_address for node in self.nodes]
 
     def __getitem__(self, node_id: str) -> LocalNode:
@@ -110,7 +110,7 @@ class LocalCluster:
         self.stop()
 
     def add_node_files(self, node: LocalNode, *, founding: bool = True) -> None:
-        """Issue a node's certificate and write its configuration. A node that is not founding waits to be joined."""
+        """Issue a node's certificate and write its configuration. A non-founding node waits to be joined."""
         _run_daemon(self._issue(node))
         self._configure(node, founding=founding)
 
@@ -152,7 +152,7 @@ class LocalCluster:
                 node.start()
 
     def stop(self) -> None:
-        """End every node gracefully, all at the same time."""
+        """Stop all nodes gracefully and concurrently."""
         for node in self.nodes:
             node.signal(signal.SIGCONT)
             node.signal(signal.SIGTERM)
@@ -160,56 +160,57 @@ class LocalCluster:
             node.stop()
 
     def destroy(self) -> None:
-        """Stop the nodes and remove the folder."""
+        """Stop the nodes and remove the directory."""
         self.stop()
         shutil.rmtree(self.directory)
 
     def wait_listening(self, timeout_s: float = 30.0, *, metrics: bool = False) -> None:
-        """Wait until every node answers at its client port; metrics: at its metrics port as well, which opens last.
+        """Wait until every node listens on its client port and, with `metrics`, on its metrics port, which opens last.
 
-        Raises PortTaken when another program has a port, and LocalClusterError with the node's last log lines when a
-        node ends for another reason or the time is over."""
+        Raises PortTaken if a port is in use. Raises LocalClusterError, with the node's last log lines, on timeout or if
+        a node exits for another reason.
+        """
         deadline = time.monotonic() + timeout_s
         context = client_context(cafile=self.ca_file)
         context.check_hostname = False
         ports = [(node, port) for node in self.nodes for port in (node.api_port, node.metrics_port)[: 1 + metrics]]
         for node, port in ports:
-            while not _answers(node.host, port, context):
+            while not _is_listening(node.host, port, context):
                 if not node.running:
                     if (taken := node.taken_port()) is not None:
-                        raise PortTaken(f"{node.node_id} cannot start: another program has port {taken}")
-                    raise LocalClusterError(f"{node.node_id} ended at start:\n{node.log_tail()}")
+                        raise PortTaken(f"{node.node_id} cannot start: port {taken} is in use")
+                    raise LocalClusterError(f"{node.node_id} exited at startup:\n{node.log_tail()}")
                 if time.monotonic() > deadline:
-                    raise LocalClusterError(f"{node.node_id} does not listen after {timeout_s} s:\n{node.log_tail()}")
+                    raise LocalClusterError(f"{node.node_id} is not listening after {timeout_s} s:\n{node.log_tail()}")
                 time.sleep(0.02)
 
     def client(self, *addresses: str, token: str = "", timeout_s: float = 30.0) -> Client:
-        """A client for these addresses (by default every node's). Close it after use."""
+        """Return a client for these addresses, by default those of all nodes. The caller must close it."""
         return Client(
             ClientConfig(addresses=addresses or self.addresses, ca_file=self.ca_file, token=token, timeout_s=timeout_s)
         )
 
     def initialize(self, *, shares: int = 5, threshold: int = 3) -> InitResult:
-        """Make the cluster's keys, as soon as there is a leader."""
+        """Initialize the cluster as soon as it has a leader."""
         with self.client() as client:
             return _once_available(lambda: client.sys.init(shares=shares, threshold=threshold))
 
     def unseal(self, node: LocalNode, shares: Sequence[str]) -> None:
-        """Give a node as many of the shares as it needs, as soon as it knows that the cluster has keys."""
+        """Wait until the node knows that the cluster is initialized, then submit shares until it is unsealed."""
         with self.client(node.api_address) as client:
             status = client.sys.seal_status()
             deadline = time.monotonic() + READY_S
             while not status.initialized and time.monotonic() < deadline:
                 time.sleep(0.05)
                 status = client.sys.seal_status()
-            for share in shares:  # until it is open: a node that was away may not know the threshold of today yet
+            for share in shares:  # a node that was down may not know the current threshold yet
                 if status.sealed:
                     status = client.sys.unseal(share)
         if status.sealed:
             raise LocalClusterError(f"{node.node_id} is still sealed: {status.progress} of {status.threshold} shares")
 
     def wait_serving(self, timeout_s: float = 30.0) -> LocalNode:
-        """Wait until an unsealed node leads; that node."""
+        """Wait for an unsealed leader and return it."""
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
             if (leader := self.leader()) is not None:
@@ -221,7 +222,7 @@ class LocalCluster:
         raise LocalClusterError(f"no unsealed leader after {timeout_s:.0f} s; the nodes' last log lines:\n{logs}")
 
     def leader(self) -> LocalNode | None:
-        """The node that says it leads, if one does."""
+        """Return the node that reports being the leader, or None."""
         for node in self.nodes:
             if node.running:
                 with self.client(node.api_address, timeout_s=1) as c, contextlib.suppress(errors.HoldfastError):
@@ -230,7 +231,7 @@ class LocalCluster:
         return None
 
     def write_manifest(self) -> None:
-        """Leave in the folder what `open` needs. Every node must listen on loopback."""
+        """Write the manifest that `open` reads. Every node must listen on loopback."""
         nodes = [
             {
                 "node_id": n.node_id,
@@ -246,7 +247,7 @@ class LocalCluster:
 
 
 def _once_available(call: Callable[[], T]) -> T:
-    """The result of `call`, which may find the cluster still electing its first leader."""
+    """Return the result of `call`, retrying while the cluster elects its first leader."""
     deadline = time.monotonic() + READY_S
     while True:
         try:
@@ -257,8 +258,8 @@ def _once_available(call: Callable[[], T]) -> T:
             time.sleep(0.05)
 
 
-def _answers(host: str, port: int, context: ssl.SSLContext) -> bool:
-    """Whether a node of the cluster listens there, and no other program."""
+def _is_listening(host: str, port: int, context: ssl.SSLContext) -> bool:
+    """Return whether a node of this cluster, rather than another program, listens on the port."""
     try:
         with socket.create_connection((host, port), timeout=1) as plain, context.wrap_socket(plain):
             return True

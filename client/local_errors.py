@@ -1,4 +1,4 @@
-"""The errors that the client adds to those of `holdfast.proto.errors`. Reading settings raises them, without gRPC."""
+"""Client-side additions to `holdfast.proto.errors`. They can be imported without gRPC."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from holdfast.proto import errors
 
 
 class LocalError(errors.InvalidArgument):
-    """The mistake is on this side: a setting, a file, an argument. Nothing was sent; correct it and try again."""
+    """A setting, file or argument on the client is invalid. Nothing was sent; correct it and retry."""
 
 
 class TlsFailed(errors.Unavailable):
-    """A node was reached and no trusted TLS session came about. Check the CA file, the address and the certificates.
+    """A node was reached, but the TLS handshake failed. Check the CA file, the address and the certificates.
 
-    Another node may do better; this one stays as it is until somebody changes a certificate or a setting.
+    Another node may work, but retrying this one is pointless until a certificate or a setting changes.
     """
 
     retryable: ClassVar[bool] = False

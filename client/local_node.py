@@ -1,4 +1,4 @@
-"""A node of a cluster on this machine: its process, and where its parts are."""
+"""One node of a local cluster: its process, files and ports."""
 
 from __future__ import annotations
 
@@ -19,32 +19,35 @@ from holdfast.client.parent_watch import end_with_me
 
 LOOPBACK = "127.0.0.1"
 PORTS = range(12_000, 32_000)
-"""Where the ports of local clusters are drawn from."""
+"""The range from which the ports of local clusters are chosen."""
 
 
 class LocalClusterError(Exception):
-    """A local cluster could not be made or started; the message says what to do."""
+    """A local cluster could not be created or started."""
 
 
 class PortTaken(LocalClusterError):
-    """Another program has a port of a node, which therefore ended."""
+    """A node exited because another program uses one of its ports."""
 
 
 def daemon_command() -> list[str]:
-    """How to run `holdfastd` with the Python that runs this process.
+    """Return the command that runs `holdfastd` with the current interpreter.
 
-    The module is named only as a string: the client does not import the node."""
+    The module is named as a string, because the client must not import the server.
+    """
     return [sys.executable, "-m", "holdfast.server.main"]
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports free on loopback at the time of the call, all different. They are below those that systems give to outgoing
-    connections, which could take one before the node does."""
+    """Return distinct loopback ports that are currently free.
+
+    They are below the ephemeral range, so that an outgoing connection cannot take one before the node binds it.
+    """
     with contextlib.ExitStack() as stack:
         chosen: list[int] = []
         while len(chosen) < count:
             sock = stack.enter_context(socket.socket())
-            with contextlib.suppress(OSError):  # taken: draw again
+            with contextlib.suppress(OSError):  # in use: try another
                 sock.bind((LOOPBACK, secrets.choice(PORTS)))
                 chosen.append(int(sock.getsockname()[1]))
         return chosen
@@ -63,7 +66,7 @@ for sys.argv[1:] in json.load(sys.stdin):
 
 
 def _run_daemon(*commands: Sequence[str]) -> None:
-    """Have `holdfastd` carry out commands that end, all in one process: most of the time it takes is its start."""
+    """Run short-lived `holdfastd` commands in a single process, because startup dominates their run time."""
     result = subprocess.run(  # noqa: S603
         [sys.executable, "-c", _EACH_COMMAND], input=json.dumps(commands), capture_output=True, text=True, check=False
     )
@@ -72,24 +75,23 @@ def _run_daemon(*commands: Sequence[str]) -> None:
 
 
 def _spawn(command: list[str], log: int, environment: dict[str, str]) -> subprocess.Popen[bytes]:
-    """Start a node's process, whose output goes to the file `log`."""
+    """Start a node's process, with its output redirected to the file descriptor `log`."""
     return subprocess.Popen(  # noqa: S603
         command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
-        start_new_session=True,  # a Ctrl-C at the terminal is for the one who runs the cluster
+        start_new_session=True,  # only the parent should receive Ctrl-C
     )  # fmt: skip
 
 
 @dataclass
 class LocalNode:
-    """One node process and where its parts are.
+    """One node process, with its files and ports.
 
-    host: the address it listens on.
-    dialled_api, dialled_cluster: host:port at which others reach it, where that is another; with a name of its own in
-        `dns_names`.
-    place, prefix: put in front of the command that starts it, in this order; they must replace themselves by the rest
-        of the command, not start it.
-    environment: added at the next start.
-    daemon: how `holdfastd` is run at the next start.
+    host: the address that the node listens on.
+    dialled_api, dialled_cluster: the advertised host:port, if it differs; its host name must be in `dns_names`.
+    place, prefix: wrappers that are prepended to the start command, in this order. They must exec the rest of the
+        command, not fork it.
+    environment: variables that are added at the next start.
+    daemon: the command that runs `holdfastd` at the next start.
     """
 
     node_id: str
@@ -109,47 +111,47 @@ class LocalNode:
 
     @property
     def api_bind(self) -> str:
-        """host:port that the client port listens on."""
+        """The host:port that the client API binds to."""
         return f"{self.host}:{self.api_port}"
 
     @property
     def api_address(self) -> str:
-        """host:port at which clients dial it."""
+        """The host:port that clients connect to."""
         return self.dialled_api or self.api_bind
 
     @property
     def cluster_bind(self) -> str:
-        """host:port that the peer-to-peer port listens on."""
+        """The host:port that the cluster port binds to."""
         return f"{self.host}:{self.cluster_port}"
 
     @property
     def cluster_address(self) -> str:
-        """host:port at which the other nodes dial it."""
+        """The host:port that other nodes connect to."""
         return self.dialled_cluster or self.cluster_bind
 
     @property
     def metrics_address(self) -> str:
-        """host:port of the metrics port."""
+        """The host:port of the metrics endpoint."""
         return f"{self.host}:{self.metrics_port}"
 
     @property
     def pid(self) -> int | None:
-        """The id of the running process; None when there is none."""
+        """The process ID, or None if the node is not running."""
         return self.process.pid if self.process is not None and self.running else None
 
     @property
     def data_dir(self) -> Path:
-        """Where the node keeps its data."""
+        """The node's data directory."""
         return self.directory / "data"
 
     @property
     def config_file(self) -> Path:
-        """The node's configuration."""
+        """The node's configuration file."""
         return self.directory / "node.yaml"
 
     @property
     def log_file(self) -> Path:
-        """Where the node's log lines go."""
+        """The node's log file."""
         return self.directory / "node.log"
 
     @property
@@ -158,9 +160,9 @@ class LocalNode:
         return self.process is not None and self.process.poll() is None
 
     def start(self, extra_environment: dict[str, str] | None = None) -> None:
-        """Start the process; returns at once."""
+        """Start the process without waiting for it to listen."""
         if self.running:
-            raise LocalClusterError(f"{self.node_id} is running already")
+            raise LocalClusterError(f"{self.node_id} is already running")
         with self.log_file.open("ab") as log:
             self.process = _spawn(
                 [*self.place, *self.prefix, *self.daemon, "--config", str(self.config_file)],
@@ -171,17 +173,17 @@ class LocalNode:
         (self.directory / "pid").write_text(f"{self.process.pid}\n")
 
     def signal(self, number: signal.Signals) -> None:
-        """Send a signal to this node's process, and to no other."""
+        """Send a signal to this node's process, if it is running."""
         if self.process is not None and self.running:
             self.process.send_signal(number)
 
     def kill(self) -> None:
-        """kill -9, and wait until the process is gone."""
+        """Send SIGKILL and wait for the process to exit."""
         self.signal(signal.SIGKILL)
         self.wait()
 
     def stop(self, timeout_s: float = 20.0) -> int:
-        """SIGTERM, and wait for the graceful end; kill -9 if it takes longer. Returns the exit code."""
+        """Send SIGTERM, then SIGKILL after `timeout_s`. Return the exit code."""
         self.signal(signal.SIGTERM)
         try:
             return self.wait(timeout_s)
@@ -190,23 +192,23 @@ class LocalNode:
             return -signal.SIGKILL
 
     def wait(self, timeout_s: float | None = None) -> int:
-        """Wait for the process to end; its exit code."""
+        """Wait for the process to exit, and return its exit code."""
         return self.process.wait(timeout_s) if self.process is not None else 0
 
     def taken_port(self) -> int | None:
-        """A port of this node that another program has, while the node does not run; None when all are free."""
+        """Return a port of this stopped node that another program uses, or None if all are free."""
         for port in (self.api_port, self.cluster_port, self.metrics_port):
             with socket.socket() as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 try:
                     probe.bind((self.host, port))
                 except OSError as error:
-                    if error.errno == errno.EADDRINUSE:  # an address of another network namespace is no news
+                    if error.errno == errno.EADDRINUSE:  # other errors mean another network namespace
                         return port
         return None
 
     def log_tail(self, lines: int = 15) -> str:
-        """The last lines of the node's log."""
+        """Return the last lines of the node's log."""
         if not self.log_file.exists():
             return ""
         return "\n".join(self.log_file.read_text(errors="replace").splitlines()[-lines:])

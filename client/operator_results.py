@@ -1,4 +1,4 @@
-"""What the calls of operators return: the seal, the members, the state of a node. Frozen data."""
+"""The immutable results of operator calls: seal status, membership and node state."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from holdfast.client.seal_provider_results import SealProviderHealth
 
 @dataclass(frozen=True)
 class InitResult:
-    """The shares and the root token, given this once and kept nowhere. Not shown by repr."""
+    """The only copy of the key shares and the root token. Neither appears in repr."""
 
     shares: tuple[str, ...] = field(repr=False)
     root_token: str = field(repr=False)
@@ -19,9 +19,12 @@ class InitResult:
 
 @dataclass(frozen=True)
 class SealStatus:
-    """Whether a node has its keys, and how far its unsealing is. `nonce` names the unsealing under way.
-    seal_providers: as the node found them when it last asked, in the order in which they are tried. next_step: what a
-    person does about the node's state; empty when there is nothing to do."""
+    """A node's seal status and unseal progress.
+
+    nonce: identifies the unseal attempt in progress.
+    seal_providers: the result of the node's last check of each provider, in the order in which they are tried.
+    next_step: what the operator should do next; empty if no action is needed.
+    """
 
     type: str
     initialized: bool
@@ -45,8 +48,7 @@ class SealStatus:
 
 @dataclass(frozen=True)
 class AutopilotServer:
-    """A member as the leader's autopilot sees it. stable: for how long it has been as healthy as it is, in the present
-    leader's term."""
+    """A member as seen by the leader. `stable` is how long its health has been unchanged in this leader's term."""
 
     node_id: str
     address: str
@@ -61,7 +63,7 @@ class AutopilotServer:
 
 @dataclass(frozen=True)
 class AutopilotState:
-    """The members' health. failure_tolerance: how many healthy voters could fail without loss of quorum."""
+    """The members' health. `failure_tolerance` is how many healthy voters can fail without losing quorum."""
 
     healthy: bool
     failure_tolerance: int
@@ -72,7 +74,7 @@ class AutopilotState:
 
 @dataclass(frozen=True)
 class AutopilotConfiguration:
-    """What autopilot may do; the names and meanings are Vault's."""
+    """The autopilot settings, with Vault's names and semantics."""
 
     cleanup_dead_servers: bool
     dead_server_last_contact_threshold: timedelta
@@ -84,11 +86,11 @@ class AutopilotConfiguration:
 
 @dataclass(frozen=True)
 class ReplicaState:
-    """What a node's copy of the state amounts to. Two nodes of the same `applied_index` must have the same digests.
+    """The digests of a node's state. Nodes with the same `applied_index` must have the same digests.
 
-    compared_index: the latest at which the state was found to be what a majority has. scrubbed_index: of the state
-    whose records were all read again last. Both 0 before the first time. differing: on the leader, members whose state
-    differed from its own.
+    compared_index: the latest index at which the state matched a majority's; 0 before the first comparison.
+    scrubbed_index: the index of the last completed scrub, which re-reads every record; 0 before the first.
+    differing: on the leader, the members whose state differed from the leader's.
     """
 
     node_id: str
@@ -102,8 +104,11 @@ class ReplicaState:
 
 @dataclass(frozen=True)
 class MemberUnseal:
-    """What became of one member when the cluster was unsealed. `already`: it had its keys before. `reason`: why it does
-    not have them now."""
+    """The outcome of a cluster-wide unseal for one member.
+
+    already: the member was already unsealed.
+    reason: why the member is still sealed.
+    """
 
     node_id: str
     unsealed: bool
@@ -113,7 +118,7 @@ class MemberUnseal:
 
 @dataclass(frozen=True)
 class ClusterUnseal:
-    """How far a ceremony for the whole cluster is. `members`: the other nodes, once it is `done`."""
+    """The progress of a cluster-wide unseal. Once it is `done`, `members` has the outcome for each other node."""
 
     status: SealStatus
     done: bool
@@ -121,7 +126,7 @@ class ClusterUnseal:
 
 
 class HealthState(enum.StrEnum):
-    """What a node can do now."""
+    """A node's health state."""
 
     UNSPECIFIED = "unspecified"
     ACTIVE = "active"
@@ -144,7 +149,7 @@ class Health:
 
 @dataclass(frozen=True)
 class Leader:
-    """Who leads, as far as the node asked knows. leader_id and leader_address are empty when nobody is known to."""
+    """The leader as known to the responding node. `leader_id` and `leader_address` are empty if it is unknown."""
 
     is_self: bool
     leader_id: str
@@ -154,10 +159,11 @@ class Leader:
 
 @dataclass(frozen=True)
 class Peer:
-    """A member of the cluster as the leader sees it.
+    """A cluster member as seen by the leader.
 
-    match_index: entries up to here are durable on it. last_contact_ms: since the leader's last contact with it.
-    eligible: unsealed, so that it can lead.
+    match_index: the highest log index that is durable on the member.
+    last_contact_ms: the time since the leader last heard from the member.
+    eligible: the member is unsealed, so it can be the leader.
     """
 
     node_id: str
@@ -173,7 +179,7 @@ class Peer:
 
 @dataclass(frozen=True)
 class PeerList:
-    """The membership and the log index it stands at, with the leader's term and its commit and applied indexes."""
+    """The membership and its log index, with the leader's term, commit index and applied index."""
 
     peers: tuple[Peer, ...]
     index: int

@@ -1,12 +1,12 @@
-"""Processes that end when the one that started them ends, also when that one is killed with SIGKILL.
+"""Kills child processes when their parent exits, even if the parent is killed with SIGKILL.
 
-One small process, the watcher, holds one end of a socket whose other end only this process has. It is sent a pidfd of
-each process that is to end: a descriptor of exactly that process, so that no other one is ever killed that was given
-the same number later. When the socket closes, whatever closed it, the watcher kills what still runs and ends.
+A small watcher process shares a socket with the parent and receives a pidfd for each child. Unlike a PID, a pidfd can
+never refer to a later process. When the socket closes for any reason, the watcher kills the remaining children and
+exits.
 
-PR_SET_PDEATHSIG would not do: it follows the *thread* that started the process. The watcher runs this file by its path,
-isolated, so nothing may be imported here but the standard library. Where the system has no pidfds (it is not Linux),
-nothing is watched.
+PR_SET_PDEATHSIG is unsuitable because it follows the *thread* that started the child. The watcher runs this file by
+path in isolated mode, so only the standard library may be imported here. Systems without pidfds (non-Linux) are not
+watched.
 """
 
 from __future__ import annotations
@@ -23,37 +23,37 @@ import threading
 _PIDFD_LINE = b"p"
 
 _ONE_AT_A_TIME = threading.Lock()
-"""Two threads that start their first children together must have one watcher: a socket that nobody keeps closes."""
+"""Ensures that concurrent threads start only one watcher; a second watcher's socket would be closed."""
 
 
 class WatcherGone(Exception):
-    """Somebody ended the watcher, so that what it watched would outlive this process. Start this process again."""
+    """The watcher was killed, so children would outlive this process. Restart this process."""
 
 
 def end_with_me(pid: int) -> None:
-    """Have this child killed (SIGKILL) when this process ends. The child may end before, and be waited for.
+    """Have the child killed with SIGKILL when this process exits. The child may exit and be reaped earlier.
 
-    Call it at once after starting the child: until then nobody watches it. Raises WatcherGone."""
+    Call this immediately after starting the child, which is unwatched until then. Raises WatcherGone.
+    """
     if not hasattr(os, "pidfd_open"):
         return
-    pidfd = os.pidfd_open(pid)  # it is a child that nobody waited for yet, so the number is its own
+    pidfd = os.pidfd_open(pid)  # the child is not reaped yet, so the PID is still its own
     try:
         with _ONE_AT_A_TIME:
             watcher = socket.socket(fileno=_watcher())
             try:
                 socket.send_fds(watcher, [_PIDFD_LINE], [pidfd])
             finally:
-                watcher.detach()  # open until this process ends
+                watcher.detach()  # stays open until this process exits
     except OSError as error:
-        raise WatcherGone("the process that watches over started processes is gone; start this one again") from error
+        raise WatcherGone("the watcher of child processes has exited; restart this process") from error
     finally:
         os.close(pidfd)
 
 
 @functools.cache
 def _watcher() -> int:
-    """The file descriptor of this process's end of the socket. There is one watcher for each process, as long as the
-    process lives."""
+    """Start this process's watcher on first use, and return the descriptor of the socket to it."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with theirs:
         os.posix_spawn(
@@ -61,19 +61,19 @@ def _watcher() -> int:
             [sys.executable, "-I", "-S", __file__],
             {},
             file_actions=[(os.POSIX_SPAWN_DUP2, theirs.fileno(), 0)],
-            setsid=True,  # a Ctrl-C at the terminal is not for it
+            setsid=True,  # the watcher must not receive Ctrl-C
         )
     return ours.detach()
 
 
 def watch(parent: socket.socket) -> None:
-    """The watcher: take pidfds until the socket closes, then kill what still runs."""
+    """Run the watcher: collect pidfds until the socket closes, then kill the remaining processes."""
     with selectors.DefaultSelector() as ready:
         ready.register(parent, selectors.EVENT_READ)
         running: set[int] = set()
         while True:
             for key, _ in ready.select():
-                if key.fileobj is not parent:  # a process has ended
+                if key.fileobj is not parent:  # a child exited
                     ready.unregister(key.fd)
                     running.discard(key.fd)
                     os.close(key.fd)

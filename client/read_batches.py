@@ -1,6 +1,6 @@
-"""Reads that an asyncio application begins together, such as with `asyncio.gather`, go to the node as one call.
+"""Batches concurrent asyncio reads, such as those of `asyncio.gather`, into one request.
 
-The first one waits for one turn of the event loop, in which the others join it; one that stays alone is sent as it is.
+The first read waits for one event loop iteration, during which others join it. A lone read is sent unchanged.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from holdfast.client.calls.call import Call
 from holdfast.client.results import KvSecret
 from holdfast.proto import errors
 
-_AS_ALONE = (errors.NotFound, errors.PermissionDenied, errors.Unauthenticated)
-"""Refusals that say the same of a secret in a batch as of one that is read alone."""
+_FINAL_ERRORS = (errors.NotFound, errors.PermissionDenied, errors.Unauthenticated)
+"""Errors that mean the same for a batched read as for an individual one, so they need no retry."""
 
 _Waiting = tuple[Call[KvSecret], "asyncio.Future[KvSecret]"]
 
 
 class Batcher:
-    """The reads of one client. run: makes a call."""
+    """Batches the reads of one client. `run` executes a call."""
 
     def __init__(self, run: Callable[[Call[Any]], Awaitable[Any]]) -> None:
         self._run = run
@@ -29,7 +29,7 @@ class Batcher:
         self._sending: set[asyncio.Task[None]] = set()
 
     async def get(self, call: Call[KvSecret]) -> KvSecret:
-        """The answer to a `Get`, whatever it travels with."""
+        """Return the result of a `Get`, batched with concurrent ones if there are any."""
         joining = self._joining.get(call.stale)
         if joining is not None and len(joining) < kv.BATCH_SIZE_MAX - 1:
             future: asyncio.Future[KvSecret] = asyncio.get_running_loop().create_future()
@@ -52,31 +52,31 @@ class Batcher:
         return await own
 
     def _send(self, batch: Sequence[_Waiting]) -> None:
-        """In a task of its own: who waits no more does not end it for the others."""
-        task = asyncio.get_running_loop().create_task(self._answer(batch))
+        """Send the batch in its own task, so that cancelling one caller does not affect the others."""
+        task = asyncio.get_running_loop().create_task(self._run_batch(batch))
         self._sending.add(task)
         task.add_done_callback(self._sending.discard)
 
-    async def _answer(self, batch: Sequence[_Waiting]) -> None:
-        wanted = [(call, future) for call, future in batch if not future.done()]
+    async def _run_batch(self, batch: Sequence[_Waiting]) -> None:
+        pending = [(call, future) for call, future in batch if not future.done()]
         try:
-            results = await self._run(kv.get_together([call for call, _ in wanted]))
+            results = await self._run(kv.get_together([call for call, _ in pending]))
         except Exception as error:  # noqa: BLE001  it is for those who wait
-            for _, future in wanted:
+            for _, future in pending:
                 _fail(future, error)
             return
         alone = []
-        for (call, future), result in zip(wanted, results, strict=True):
+        for (call, future), result in zip(pending, results, strict=True):
             if isinstance(result, KvSecret):
                 if not future.done():
                     future.set_result(result)
-            elif isinstance(result, _AS_ALONE):
+            elif isinstance(result, _FINAL_ERRORS):
                 _fail(future, result)
-            else:  # another node may do better, and its error says all there is
-                alone.append(self._alone(call, future))
+            else:  # retry individually, for failover and a complete error
+                alone.append(self._run_single(call, future))
         await asyncio.gather(*alone)
 
-    async def _alone(self, call: Call[KvSecret], future: asyncio.Future[KvSecret]) -> None:
+    async def _run_single(self, call: Call[KvSecret], future: asyncio.Future[KvSecret]) -> None:
         try:
             result = await self._run(call)
         except Exception as error:  # noqa: BLE001  it is for the one who waits

@@ -1,4 +1,4 @@
-"""Changes of a cluster's part in the replication: for `holdfast operator replication`, and for programs."""
+"""Changes a cluster's replication role, for `holdfast operator replication` and for programs."""
 
 from __future__ import annotations
 
@@ -12,13 +12,15 @@ from holdfast.proto.errors import OutcomeUnknown
 DR = "sys/replication/dr"
 
 _BECOMES = {"secondary/enable": "secondary", "secondary/promote": "primary", "primary/demote": "secondary"}
-"""What a cluster is after a change that it was not before."""
+"""The replication mode that proves that each change was applied."""
 
 
 def change(client: Client, path: str, data: Mapping[str, Any], *, base: str = DR) -> dict[str, Any]:
-    """Ask for a change; what the cluster is then. Where its answer is lost, as when the leader changes, it cannot be
-    repeated, because it has ended the token that it was asked with: then the status says whether it took place. Raises
-    HoldfastError."""
+    """Request a replication change and return the resulting status. Raises HoldfastError.
+
+    If the response is lost, for example in a leader change, the request cannot be retried, because it invalidates its
+    own token. The replication status then shows whether it was applied.
+    """
     try:
         return dict(client.logical.write(f"{base}/{path}", data).data or {})
     except OutcomeUnknown:
@@ -29,13 +31,12 @@ def change(client: Client, path: str, data: Mapping[str, Any], *, base: str = DR
 
 
 def promote(secondary: Client, shares: Sequence[str]) -> None:
-    """Make a secondary for disaster recovery the primary. shares: its own, or its recovery keys. Raises
-    HoldfastError."""
+    """Promote a DR secondary to primary with its own key shares or recovery keys. Raises HoldfastError."""
     change(secondary, "secondary/promote", {"dr_operation_token": operation_token(secondary, shares)})
 
 
 def operation_token(secondary: Client, shares: Sequence[str]) -> str:
-    """What a secondary wants to see for an operation, once. Raises HoldfastError."""
+    """Generate a single-use DR operation token from key shares. Raises HoldfastError."""
     path = f"{DR}/secondary/generate-operation-token"
     began = secondary.logical.write(f"{path}/attempt", {}).data or {}
     encoded = ""

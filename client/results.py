@@ -1,4 +1,4 @@
-"""What calls return: frozen data, converted from the wire. Nothing here shows a secret in its repr."""
+"""The immutable results of KV and logical calls. No repr shows a secret."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from typing import Any
 
 @dataclass(frozen=True)
 class KvVersion:
-    """One version of a secret. Times are UTC.
+    """One version of a secret. Times are in UTC.
 
-    version: counts from 1. deletion_time: None while the version is not deleted; in the future when the secret has a
-    `delete_version_after`.
+    version: starts at 1.
+    deletion_time: None unless the version is deleted; in the future if the secret has `delete_version_after`.
     """
 
     version: int
@@ -25,9 +25,9 @@ class KvVersion:
 
 @dataclass(frozen=True)
 class KvSecret:
-    """A version of a secret with its data.
+    """A version of a secret, with its data.
 
-    data: the JSON object that was put, exactly; None when the version is deleted or destroyed. Not shown by repr.
+    data: the JSON object exactly as written, or None if the version is deleted or destroyed. Omitted from repr.
     """
 
     version: int
@@ -40,9 +40,10 @@ class KvSecret:
 
 @dataclass(frozen=True)
 class KvMetadata:
-    """All that is known about a secret except its data.
+    """A secret's metadata.
 
-    max_versions: 0 means the default of 10. versions: those kept, in ascending order.
+    max_versions: 0 means the default of 10.
+    versions: the retained versions, in ascending order.
     """
 
     current_version: int
@@ -57,28 +58,31 @@ class KvMetadata:
 
 
 class KvEventKind(enum.Enum):
-    """An event of a watch."""
+    """The kind of a watch event."""
 
     WRITTEN = "written"
-    """There is a new version."""
+    """A new version was written."""
     DELETED = "deleted"
-    """The current version is deleted, and can be brought back."""
+    """The current version was soft-deleted."""
     DESTROYED = "destroyed"
-    """A version's data is gone for good; with version 0, the whole secret is."""
+    """A version was permanently destroyed; version 0 means the whole secret."""
     METADATA = "metadata"
-    """Anything else about a secret: settings, an older version, a version that was brought back."""
+    """Any other change: to the settings, to an older version, or an undelete."""
     RESYNCHRONIZE = "resynchronize"
-    """Changes were left out: anything that is watched may have changed."""
+    """Changes were dropped, so any watched secret may have changed."""
     STANDING = "standing"
-    """The watch stands: what changes from now on will be reported."""
+    """The watch is established, and every later change will be reported."""
     HEARTBEAT = "heartbeat"
-    """Everything has been reported up to a moment: see `KvWatch.age_s`."""
+    """All changes up to some point in time have been reported; see `KvWatch.age_s`."""
 
 
 @dataclass(frozen=True)
 class KvEvent:
-    """An event of a watch. path, version: of the secret that has changed. revision: how far the watch has reported
-    everything; the same on all nodes, 0 when the node does not know."""
+    """A watch event.
+
+    revision: all changes up to this revision have been reported. It is the same on all nodes, and 0 if unknown.
+    path, version: the secret and version that changed.
+    """
 
     kind: KvEventKind
     revision: int
@@ -88,7 +92,7 @@ class KvEvent:
 
 @dataclass(frozen=True)
 class KeyPage:
-    """One page of a listing. next_page_token: empty on the last page."""
+    """One page of a listing. `next_page_token` is empty on the last page."""
 
     keys: tuple[str, ...] = field(repr=False)
     next_page_token: str = field(default="", repr=False)
@@ -96,13 +100,12 @@ class KeyPage:
 
 @dataclass(frozen=True)
 class LogicalResponse:
-    """An engine's answer.
+    """An engine's response. `data`, `auth`, `lease_id` and `wrap_info` are omitted from repr.
 
-    data: None when it answered with nothing.
-    auth: a token that was made or renewed.
-    lease_id: what is taken back after lease_duration_s seconds, unless it is renewed; empty when nothing is.
-    wrap_info: the token that the answer is kept under, in place of it.
-    None of them is shown by repr.
+    data: None if the response has no data.
+    auth: an issued or renewed token.
+    lease_id: the lease, which expires after `lease_duration_s` seconds unless renewed; empty if there is none.
+    wrap_info: the wrapping token, if the response is wrapped.
     """
 
     data: dict[str, Any] | None = field(repr=False)

@@ -1,9 +1,10 @@
-"""Whether, where and when a failed call is tried again. Pure: time and randomness are passed in, decisions come out.
+"""Decides whether, where and when to retry a failed call. Time and randomness are passed in; there is no I/O.
 
-Three rules. A call is repeated only where repeating cannot do it twice: reads, writes under a request id, and anything
-that certainly did not happen. A fault of one node (down, paused, sealed, wrong certificate) is answered by asking the
-next one at once; a fault of the cluster (no leader, overload) by waiting, with full jitter, at least as long as the
-node asked for. Nothing goes on past the call's deadline.
+- A call is retried only if it cannot be applied twice: reads, writes with a request ID, and attempts that certainly had
+  no effect.
+- After a node fault (down, paused, sealed, wrong certificate) the next node is tried immediately. After a cluster fault
+  (no leader, overload) the client backs off with full jitter, at least as long as the node requested.
+- No attempt continues past the call's deadline.
 """
 
 from __future__ import annotations
@@ -18,42 +19,47 @@ from holdfast.proto import errors
 from holdfast.proto.errors import HoldfastError
 
 REQUEST_AGE_S_MAX = 60.0
-"""How old a write may be when it is retried. Nodes refuse older ones, because its record may have been forgotten."""
+"""The maximum age of a retried write. Nodes reject older retries, because the request ID may have expired."""
 
 
 class Effect(enum.Enum):
-    """What repeating a call does."""
+    """The consequences of retrying a call."""
 
     READ = "read"
-    """Nothing: it may be repeated at will."""
+    """Has no side effects, so it can always be retried."""
     GIVING = "giving"
-    """It may give a lease: one, since every attempt of the first minute carries the same request id. It may be repeated
-    after that, too."""
+    """May issue a lease. Attempts in the first minute share a request ID and so issue only one; later retries are still
+    allowed.
+    """
     SPENDING = "spending"
-    """As GIVING, for what counts once somewhere else, such as a provider's code. Whoever has it may have spent it, so
-    no other node is asked while that one may still answer."""
+    """Like GIVING, but consumes a single-use credential, such as an OIDC authorization code. No other node is tried
+    while the first may still respond.
+    """
     WRITE = "write"
-    """It takes effect once, because every attempt carries the same request id."""
+    """Idempotent, because every attempt carries the same request ID."""
     ONCE = "once"
-    """It might take effect twice, so it is repeated only when it certainly did not happen."""
+    """Not idempotent, so it is retried only if it certainly had no effect."""
 
 
 class Verdict(enum.Enum):
-    """What to do about one failed attempt."""
+    """The reaction to one failed attempt."""
 
     FINAL = "final"
     ELSEWHERE = "elsewhere"
-    """Ask other nodes; this one will answer the same until somebody intervenes."""
+    """Try only other nodes; this one will keep failing until an operator intervenes."""
     NEXT = "next"
-    """Ask the next node at once; come back to this one after a wait."""
+    """Try the next node immediately, and this one again after a backoff."""
     WAIT = "wait"
-    """Every node would say the same; wait, then ask the next one."""
+    """Every node would fail the same way; back off, then try the next one."""
 
 
 @dataclass(frozen=True)
 class RetryPolicy:
-    """Limits and pace. The n-th wait is between 0 and `base_delay_s` * 2^(n-1), at most `delay_s_max`, on top of what
-    the node asked for."""
+    """Retry limits and exponential backoff.
+
+    The n-th delay is random between 0 and `base_delay_s` * 2^(n-1), capped at `delay_s_max`, plus the delay that the
+    node requested.
+    """
 
     max_retries: int = 10
     base_delay_s: float = 0.1
@@ -61,19 +67,19 @@ class RetryPolicy:
     attempt_timeout_s: float = 1.0
 
     def backoff_s_max(self, retry: int) -> float:
-        """The upper end of the jitter before the `retry`-th repetition (from 1), in seconds."""
+        """Return the maximum jitter, in seconds, before retry number `retry` (starting at 1)."""
         assert retry >= 1
         return min(self.delay_s_max, self.base_delay_s * 2.0 ** min(retry - 1, 30))
 
 
 def verdict(failure: Failure, effect: Effect) -> Verdict:
-    """What to do about a failed attempt, by the class of its error alone."""
+    """Return the reaction to a failed attempt, based on its error class."""
     error = failure.error
     if isinstance(error, TlsFailed):
         return Verdict.ELSEWHERE
     if failure.may_have_acted and effect is Effect.ONCE:
         return Verdict.FINAL
-    if isinstance(error, errors.Sealed | errors.Uninitialized):  # so does a node that joined and has not caught up
+    if isinstance(error, errors.Sealed | errors.Uninitialized):  # also a new node that is still catching up
         return Verdict.ELSEWHERE
     if not error.retryable:
         return Verdict.FINAL
@@ -83,8 +89,7 @@ def verdict(failure: Failure, effect: Effect) -> Verdict:
 
 
 class Slot(NamedTuple):
-    """The next attempt: where, for how long, and its age: the milliseconds since the first attempt that may have taken
-    effect, 0 when none did."""
+    """The next attempt. `age_ms` is the time since the first attempt that may have been applied, or 0 if none."""
 
     address: str
     timeout_s: float
@@ -92,9 +97,10 @@ class Slot(NamedTuple):
 
 
 class RetrySession:
-    """The attempts of one call. Ask for a `slot`, make the attempt, and report how it `failed`, until it does not.
+    """The attempts of one call. Get a `slot`, make the attempt, and report it to `failed`, until one succeeds.
 
-    addresses: where the call may go, the first choice first. uniform: a number between two bounds, all equally likely.
+    addresses: the candidate nodes, in order of preference.
+    uniform: returns a uniformly random number between two bounds.
     """
 
     def __init__(
@@ -118,15 +124,14 @@ class RetrySession:
         self._index = 0
         self._retries = 0
         self._timeouts = 0
-        self._asked: set[int] = set()
-        self._hopeless: set[int] = set()
+        self._tried: set[int] = set()
+        self._excluded: set[int] = set()
         self._error: HoldfastError | None = None
         self._reason: HoldfastError | None = None
 
     def slot(self, now: float) -> Slot:
-        """The attempt to make now. Raises the call's error when the wait before it lasted too long, as it does on a
-        machine that is suspended."""
-        if self._error is not None and self._forgotten(now):
+        """Return the next attempt. Raises the call's error if the backoff overran, as on a suspended machine."""
+        if self._error is not None and self._is_too_old(now):
             raise self._final(self._error)
         remaining = max(0.001, self._deadline - now)
         timeout_s = remaining
@@ -138,64 +143,63 @@ class RetrySession:
         return Slot(self._addresses[self._index], timeout_s, age_ms)
 
     def another(self) -> str:
-        """The address after the one that is being asked."""
+        """Return the address after the current one."""
         return self._addresses[(self._index + 1) % len(self._addresses)]
 
     def failed(self, now: float, failure: Failure) -> float:
-        """How many seconds to wait before the next `slot`. Raises the call's error when there is to be none."""
+        """Return the delay in seconds before the next `slot`. Raises the call's error if none follows."""
         if failure.may_have_acted and self._acted_since is None:
             self._acted_since = self._slot_time
         self._timeouts += failure.timed_out
-        decision, error = verdict(failure, self._effect), self._explained(failure)
+        decision, error = verdict(failure, self._effect), self._with_cause(failure)
         if decision is Verdict.FINAL:
             raise self._final(error)
-        self._asked.add(self._index)
-        self._hopeless.discard(self._index)
+        self._tried.add(self._index)
+        self._excluded.discard(self._index)
         if decision is Verdict.ELSEWHERE:
-            self._hopeless.add(self._index)
-        if len(self._hopeless) == len(self._addresses):
+            self._excluded.add(self._index)
+        if len(self._excluded) == len(self._addresses):
             raise self._final(error)
-        delay_s = self._move_on(error, decision)
+        delay_s = self._advance(error, decision)
         resume = now + delay_s
         if resume >= self._deadline:
             raise self._final(error)
-        if self._forgotten(resume):
+        if self._is_too_old(resume):
             raise self._final(error)
         self._error = error
         return delay_s
 
-    def _explained(self, failure: Failure) -> HoldfastError:
-        """The failure's error. One that says only that nobody answered in time is given the reason too, which is most
-        often what an earlier attempt met."""
+    def _with_cause(self, failure: Failure) -> HoldfastError:
+        """Return the failure's error. A timeout also gets the previous attempt's error, which is usually its cause."""
         if not failure.timed_out:
             self._reason = failure.error
         elif self._reason is not None:
-            message = f"{failure.error.message} Before that: {self._reason.message}"
+            message = f"{failure.error.message} Previous error: {self._reason.message}"
             return type(failure.error)(message, details=failure.error.details)
         return failure.error
 
-    def _forgotten(self, now: float) -> bool:
-        """Whether a write is so old that the cluster may not know any more that it has taken effect."""
+    def _is_too_old(self, now: float) -> bool:
+        """Return whether a write is so old that the cluster may have expired its request ID."""
         old = self._acted_since is not None and now - self._acted_since > REQUEST_AGE_S_MAX
         return old and self._effect is Effect.WRITE
 
-    def _move_on(self, error: HoldfastError, decision: Verdict) -> float:
-        """Choose the next address; the wait before it in seconds."""
+    def _advance(self, error: HoldfastError, decision: Verdict) -> float:
+        """Select the next address, and return the delay before it in seconds."""
         count = len(self._addresses)
         ring = [(self._index + step) % count for step in range(1, count + 1)]
-        fresh = [index for index in ring if index not in self._asked | self._hopeless]
+        fresh = [index for index in ring if index not in self._tried | self._excluded]
         if fresh and decision is not Verdict.WAIT:
             self._index = fresh[0]
             return 0.0
         self._retries += 1
         if self._retries > self._policy.max_retries:
             raise self._final(error)
-        self._asked.clear()
-        self._index = next(index for index in ring if index not in self._hopeless)
+        self._tried.clear()
+        self._index = next(index for index in ring if index not in self._excluded)
         return (error.retry_after_ms or 0) / 1000 + self._uniform(0.0, self._policy.backoff_s_max(self._retries))
 
     def _final(self, error: HoldfastError) -> HoldfastError:
-        """The error to raise: `error` itself, unless an earlier attempt may have acted and nothing since settles it."""
+        """Return the error to raise: `error`, or OutcomeUnknown if an earlier attempt may have been applied."""
         if (
             self._acted_since is None
             or self._effect in (Effect.READ, Effect.GIVING, Effect.SPENDING)

@@ -1,4 +1,4 @@
-"""What the calls about unseal providers return."""
+"""The results of calls about auto-unseal providers."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ HEALTHY = "healthy"
 
 @dataclass(frozen=True)
 class SealProviderHealth:
-    """How one node finds a provider.
+    """A provider's health as seen by one node.
 
     health: "healthy", "unchecked", "unreachable", "timeout", "refused", "wrong_key", "not_configured", "misconfigured"
         or "failed".
-    last_check, last_success: None when there was none since the node was started.
-    development: who has the node's files has the key too.
-    message: why it is not healthy; empty in a seal status.
+    last_check, last_success: None if there was none since the node started.
+    development: the provider is for development only, because its key is in the node's own files.
+    message: why the provider is unhealthy; empty in a seal status.
     """
 
     name: str
@@ -33,7 +33,7 @@ class SealProviderHealth:
 
 @dataclass(frozen=True)
 class SealProvider:
-    """A stored provider. The lowest priority is tried first. enrolled_by: the node that made the wrap."""
+    """A configured provider. Lower priorities are tried first. `enrolled_by` is the node that wrapped the root key."""
 
     name: str
     type: str
@@ -46,7 +46,7 @@ class SealProvider:
 
 @dataclass(frozen=True)
 class MemberSealProviders:
-    """What a member says of all providers. error: why it did not answer; empty when it did."""
+    """One member's view of all providers. `error` says why the member did not respond, and is otherwise empty."""
 
     node_id: str
     providers: tuple[SealProviderHealth, ...]
@@ -55,7 +55,7 @@ class MemberSealProviders:
 
 @dataclass(frozen=True)
 class SealProviderList:
-    """Every provider, in the order in which they are tried, and how each member finds it."""
+    """All providers, in the order in which they are tried, and their health on each member."""
 
     providers: tuple[SealProvider, ...]
     members: tuple[MemberSealProviders, ...]
@@ -63,7 +63,7 @@ class SealProviderList:
 
 @dataclass(frozen=True)
 class SealProviderTest:
-    """A check that `node_id` has just made."""
+    """The result of a health check that `node_id` has just run."""
 
     node_id: str
     provider: SealProviderHealth

@@ -1,5 +1,7 @@
-"""`client.seal_providers`: the unseal providers, for the blocking and the asyncio client. Every call needs a token with
-`sudo`; what any call may raise is said in `api.py`."""
+"""`client.seal_providers`: the auto-unseal provider API of both clients.
+
+Every call needs a token with `sudo`. `api.py` lists the errors that any call can raise.
+"""
 
 from __future__ import annotations
 
@@ -12,37 +14,39 @@ from holdfast.client.seal_provider_results import SealProvider, SealProviderList
 
 
 class SealProviders:
-    """Further wraps of the root key, each under a key that something outside the cluster holds."""
+    """Auto-unseal providers. Each wraps an additional copy of the root key under a key held outside the cluster."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
 
     def add(self, name: str, *, type: str, priority: int, parameters: Mapping[str, str]) -> SealProvider:  # noqa: A002
-        """Have a provider wrap the root key, see it unwrap again, and store the wrap.
+        """Add a provider after checking that it can wrap and unwrap the root key.
 
-        priority: 1 to 1000; the lowest is tried first. parameters: where it is and which key it uses; nothing secret.
-        Raises AlreadyExists; FailedPrecondition when the provider did not pass, and nothing was changed.
+        priority: from 1 to 1000; lower values are tried first.
+        parameters: the provider's location and key name, but no credentials.
+
+        Raises AlreadyExists, or FailedPrecondition if the check fails; nothing is changed then.
 
             client.seal_providers.add("kms", type="awskms", priority=1, parameters={"key_id": "alias/holdfast"})
         """
         return self._run(seal_provider.add(name, type, priority, parameters))
 
     def remove(self, name: str) -> None:
-        """Forget a provider's wrap. Raises NotFound.
+        """Remove a provider and its wrapped copy of the root key. Raises NotFound.
 
         client.seal_providers.remove("kms")
         """
         self._run(seal_provider.remove(name))
 
     def list(self) -> SealProviderList:
-        """Every provider, and how each member found it when it last asked it.
+        """Return all providers and the result of each member's last health check.
 
         names = [provider.name for provider in client.seal_providers.list().providers]
         """
         return self._run(seal_provider.list_())
 
     def test(self, name: str) -> SealProviderTest:
-        """Have the first address check a provider now. Raises NotFound.
+        """Check a provider's health from the node at the first address. Raises NotFound.
 
         assert client.seal_providers.test("kms").provider.health == "healthy"
         """
@@ -50,7 +54,7 @@ class SealProviders:
 
 
 class AsyncSealProviders:
-    """`SealProviders` of the blocking client, to be awaited."""
+    """The asyncio version of `SealProviders`."""
 
     def __init__(self, run: RunAsync) -> None:
         self._run = run

@@ -1,5 +1,6 @@
-"""The part of a client that the sync and the asyncio one share: its identity, its token, its nodes, and one call's
-attempts. No I/O: attempts are described here and made by the drivers.
+"""State that the blocking and the asyncio client share: request IDs, the token, the nodes, and each call's attempts.
+
+This module does no I/O. It describes attempts, and `sync.py` and `aio.py` execute them.
 """
 
 from __future__ import annotations
@@ -18,62 +19,61 @@ from holdfast.client.grpc_errors import RpcFailure, translate
 from holdfast.client.retry import REQUEST_AGE_S_MAX, Effect, RetryPolicy, RetrySession
 from holdfast.proto.errors import HoldfastError
 
-# When a read is asked of a second node as well: after what 95 % of reads took, and for at most 5 % of them.
-#
-# So that a node that pauses, or a packet that is lost, costs a read little. Pure: times are seconds that are passed in.
+# Hedging: a read that is slower than the 95th percentile is also sent to a second node, for at most 5 % of reads. This
+# limits the cost of a paused node or a lost packet. Times are passed in, as seconds.
 
 SHARE_MAX = 0.05
-"""How many of all reads may be asked twice."""
+"""The maximum fraction of reads that are hedged."""
 
 WAIT_S_MIN = 0.001
-"""The least time that the first node has, in seconds."""
+"""The minimum delay before a read is hedged, in seconds."""
 
 _BURST_MAX = 5.0
-"""How many reads in a row may be asked twice, when none was for long."""
+"""The maximum number of consecutive hedged reads after a quiet period."""
 
-_REMEMBERED = 128
-_LOOKED_AT_EVERY = 32
+_LATENCY_WINDOW = 128
+_RECOMPUTE_EVERY = 32
 
 
-class _Times:
-    """How long the latest calls of one method took."""
+class _Latencies:
+    """The recent latencies of one method."""
 
     __slots__ = ("answered", "latest", "wait_s")
 
     def __init__(self) -> None:
-        self.latest: deque[float] = deque(maxlen=_REMEMBERED)
+        self.latest: deque[float] = deque(maxlen=_LATENCY_WINDOW)
         self.answered = 0
         self.wait_s: float | None = None
 
 
 class Hedging:
-    """One client's reads, by method: a list takes longer than a get."""
+    """One client's hedging budget and read latencies. Latencies are per method, because a list is slower than a get."""
 
     def __init__(self) -> None:
-        self._times: dict[str, _Times] = {}
+        self._times: dict[str, _Latencies] = {}
         self._allowance = 0.0
 
     def wait_s(self, method: str) -> float | None:
-        """How long to wait for a read's first node; None to wait for no other. To be asked once for each read."""
+        """Return the delay after which to hedge a read, or None not to hedge it. Call this once per read."""
         self._allowance = min(_BURST_MAX, self._allowance + SHARE_MAX)
         times = self._times.get(method)
         return None if times is None or self._allowance < 1 else times.wait_s
 
     def begin(self) -> bool:
-        """Whether a read may be asked of a second node now; it counts then."""
+        """Consume one unit of the hedging budget, and return whether one was available."""
         if self._allowance < 1:
             return False
         self._allowance -= 1
         return True
 
     def answered(self, method: str, took_s: float) -> None:
-        """A read was answered."""
+        """Record the latency of a completed read."""
         times = self._times.get(method)
         if times is None:
-            times = self._times[method] = _Times()
+            times = self._times[method] = _Latencies()
         times.latest.append(took_s)
         times.answered += 1
-        if times.answered % _LOOKED_AT_EVERY == 0:
+        if times.answered % _RECOMPUTE_EVERY == 0:
             times.wait_s = max(WAIT_S_MIN, sorted(times.latest)[int(len(times.latest) * 0.95)])
 
 
@@ -83,7 +83,7 @@ _uniform = secrets.SystemRandom().uniform
 
 
 class Attempt(NamedTuple):
-    """What a driver does next: send to `address`, give up after `timeout_s` seconds. `metadata` holds the token."""
+    """One request to send to `address`, with a timeout of `timeout_s` seconds. `metadata` contains the token."""
 
     address: str
     timeout_s: float
@@ -94,10 +94,10 @@ class Attempt(NamedTuple):
 
 
 class RequestIds:
-    """Names writes: 16 random bytes for this client, and a count. Safe to share between threads.
+    """Generates request IDs from 16 random bytes per client and a counter. Thread-safe.
 
-    A forked child draws a new identity. With its parent's it would name other writes the same, and the cluster would
-    take those for repetitions and not carry them out.
+    A forked child generates new random bytes. Otherwise it would reuse its parent's IDs, and the cluster would skip its
+    writes as duplicates.
     """
 
     def __init__(self, random_bytes: Callable[[int], bytes], process_id: Callable[[], int]) -> None:
@@ -109,7 +109,7 @@ class RequestIds:
         self._sequence = 0
 
     def next(self) -> str:
-        """A name never used before: 32 hex digits, "-", the sequence from 1."""
+        """Return a new ID: 32 hex digits, "-", and a sequence number starting at 1."""
         with self._lock:
             if self._owner != self._process_id():
                 self._owner = self._process_id()
@@ -120,13 +120,15 @@ class RequestIds:
 
 
 _WRAPPED = ("/holdfast.v1.LogicalService/", "/holdfast.v1.KvService/")
-"""The calls whose answers hold secrets. What cannot be wrapped is refused by the node, and not given in the clear."""
+"""The services whose responses contain secrets. The node rejects a call that it cannot wrap instead of returning
+plaintext.
+"""
 
 
 class ClientState:
-    """A client's memory between calls. Safe to share between threads.
+    """A client's state between calls. Thread-safe.
 
-    uniform: a number between two bounds, all equally likely; spreads the waits of many clients.
+    uniform: returns a uniformly random number between two bounds, for backoff jitter.
     """
 
     def __init__(
@@ -153,7 +155,7 @@ class ClientState:
 
     @property
     def token(self) -> str:
-        """Sent with every call from now on; empty for none."""
+        """The token that is sent with every call; empty for none."""
         return self._token
 
     @token.setter
@@ -163,7 +165,7 @@ class ClientState:
 
     @property
     def common_metadata(self) -> tuple[tuple[str, str], ...]:
-        """What every call carries."""
+        """The gRPC metadata that every call carries."""
         return self._common
 
     def _common_metadata(self) -> tuple[tuple[str, str], ...]:
@@ -171,7 +173,7 @@ class ClientState:
         return tuple((name, value) for name, value in given if value)
 
     def begin(self, call: Call[Any], now: float) -> CallSession:
-        """The attempts of one call, begun at the monotonic time `now` (seconds)."""
+        """Start the session of one call at the monotonic time `now`, in seconds."""
         targets, first = self._targets, self._last_good
         addresses = targets[:1] if call.pinned else targets[first:] + targets[:first]
         retries = RetrySession(
@@ -181,21 +183,20 @@ class ClientState:
         return CallSession(self, call, retries, self._request_ids.next() if once else "")
 
     def remember(self, address: str) -> None:
-        """`address` served a call, so the next one begins there."""
+        """Record that `address` served a call, so that the next call starts there."""
         self._lost = 0
         if self._targets[self._last_good] != address:
             self._last_good = self._targets.index(address)
 
     def overtaken(self, address: str) -> None:
-        """`address` answered a read that had been asked of another node first. That may happen to any node once; where
-        it happens twice in a row, the next call begins at the faster one."""
+        """Record that `address` won a hedged read. After two such wins in a row, the next call starts there."""
         self._lost += 1
         if self._lost > 1:
             self.remember(address)
 
 
 class ClientBase:
-    """What the blocking and the asyncio client have in common."""
+    """The base class of the blocking and the asyncio client."""
 
     _state: ClientState
 
@@ -206,18 +207,18 @@ class ClientBase:
         return f"{type(self).__name__}({', '.join(self._state.config.targets)})"
 
     def __copy__(self) -> Self:
-        """Another client with the same settings: with connections, and from now on a token, of its own."""
+        """Return a client with the same settings and current token, but its own connections and token state."""
         return type(self)(dataclasses.replace(self._state.config, token=self.token))
 
     def __deepcopy__(self, _known: object) -> Self:
         return self.__copy__()
 
     def __getstate__(self) -> object:
-        raise TypeError("a client cannot be pickled, since its token would be: make one in the process that uses it")
+        raise TypeError("a client cannot be pickled, because that would expose its token: create one in each process")
 
     @property
     def token(self) -> str:
-        """Sent with every call; may be set, for example to the root token that `sys.init` returns."""
+        """The token that is sent with every call. It can be set, for example to the root token from `sys.init`."""
         return self._state.token
 
     @token.setter
@@ -226,7 +227,7 @@ class ClientBase:
 
 
 class CallSession:
-    """One call's attempts. Take an `attempt`; say that it `succeeded`, or how it `failed`, and wait what that says."""
+    """The attempts of one call. Get an `attempt`, then call `succeeded`, or call `failed` and wait as it says."""
 
     def __init__(self, state: ClientState, call: Call[Any], retries: RetrySession, request_id: str) -> None:
         self._state = state
@@ -234,17 +235,17 @@ class CallSession:
         self._retries = retries
         self._request_id = request_id
         self._address = ""
-        self._asked: dict[str, str] = {}  # and what each said
+        self._tried: dict[str, str] = {}  # address -> error reason
 
     def attempt(self, now: float) -> Attempt:
-        """What to send now. Raises as `failed`, when it is too late for that."""
+        """Return the next attempt. Raises the call's error if it is too late to retry."""
         try:
             slot = self._retries.slot(now)
         except HoldfastError as error:
-            self._tell(error)
+            self._add_tried_nodes(error)
             raise
         self._address = slot.address
-        self._asked.setdefault(slot.address, "")
+        self._tried.setdefault(slot.address, "")
         metadata = self._state.common_metadata
         forgotten = self._call.effect is not Effect.WRITE and slot.age_ms > REQUEST_AGE_S_MAX * 1000
         if self._request_id and not forgotten:
@@ -258,39 +259,40 @@ class CallSession:
         return Attempt(slot.address, slot.timeout_s, metadata)
 
     def hedge_wait_s(self) -> float | None:
-        """How long to wait for the first attempt's answer before a second node is asked as well; None for ever. To be
-        asked with the first attempt only."""
+        """Return the delay after which to hedge, or None not to hedge. Call this only for the first attempt."""
         if self._call.effect is not Effect.READ or self._call.pinned:
             return None
         return self._state.hedging.wait_s(self._call.method)
 
     def hedge(self, attempt: Attempt) -> Attempt | None:
-        """The same, sent to another node while the first one is silent; None when enough reads were asked twice."""
+        """Return the same attempt addressed to another node, or None if the hedging budget is exhausted."""
         other = self._retries.another()
         if other == attempt.address or not self._state.hedging.begin():
             return None
-        self._asked.setdefault(other, "")
+        self._tried.setdefault(other, "")
         return attempt._replace(address=other)
 
     def failed(self, now: float, failure: RpcFailure) -> float:
-        """How many seconds to wait before the next attempt. Raises the call's error when there is to be none; its
-        `details["asked"]` names the nodes that were asked, in order, and the reason of each where they differ."""
-        meant = translate(failure, self._address)
-        self._asked[self._address] = meant.error.reason
+        """Return the delay in seconds before the next attempt, or raise the call's error if there is none.
+
+        The error's `details["asked"]` lists the nodes that were tried, in order, with each one's reason if they differ.
+        """
+        translated = translate(failure, self._address)
+        self._tried[self._address] = translated.error.reason
         try:
-            return self._retries.failed(now, meant)
+            return self._retries.failed(now, translated)
         except HoldfastError as error:
-            self._tell(error)
+            self._add_tried_nodes(error)
             raise
 
-    def _tell(self, error: HoldfastError) -> None:
-        differ = len(set(self._asked.values())) > 1
+    def _add_tried_nodes(self, error: HoldfastError) -> None:
+        differ = len(set(self._tried.values())) > 1
         error.details["asked"] = ", ".join(
-            f"{address} ({reason})" if differ and reason else address for address, reason in self._asked.items()
+            f"{address} ({reason})" if differ and reason else address for address, reason in self._tried.items()
         )
 
     def succeeded(self, *, hedge: Attempt | None = None, took_s: float | None = None) -> None:
-        """The attempt was answered, or its `hedge` was. took_s: how long that took, for hedging the next ones."""
+        """Record the success of the attempt or its `hedge`. `took_s` is the latency, for future hedging."""
         if hedge is not None:
             self._state.overtaken(hedge.address)
         elif not self._call.pinned:

@@ -1,4 +1,4 @@
-"""Snapshot files on this machine: written whole or not at all, never over another file unasked, and checked."""
+"""Local snapshot files: verification, and atomic writes that overwrite only on request."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, Snap
 
 @dataclass(frozen=True)
 class SnapshotInfo:
-    """What a snapshot file says, after all of it was checked. size: in bytes. sha256: of the whole file, in hex."""
+    """A verified snapshot file's metadata, its size in bytes, and the hex SHA-256 of the whole file."""
 
     metadata: SnapshotMetadata
     size: int
@@ -24,7 +24,7 @@ class SnapshotInfo:
 
 
 def inspect(path: Path) -> SnapshotInfo:
-    """Check every byte of a file. Raises LocalError when it cannot be read, is no snapshot or is damaged."""
+    """Verify every byte of a snapshot file. Raises LocalError if it is unreadable, not a snapshot, or damaged."""
     try:
         with path.open("rb") as file:
             reader = SnapshotReader(file)
@@ -32,12 +32,12 @@ def inspect(path: Path) -> SnapshotInfo:
     except SnapshotDamaged as problem:
         raise LocalError(f"{path}: {problem.message}", field="file") from None
     except OSError as problem:
-        raise LocalError(f"{path} cannot be read: {problem.strerror}.", field="file") from None
+        raise LocalError(f"cannot read {path}: {problem.strerror}.", field="file") from None
     return SnapshotInfo(reader.metadata, reader.size, reader.digest.hex())
 
 
 class NewFile:
-    """A file under a temporary name beside the one that it is to have. Use `new_file`."""
+    """A temporary file next to its destination. Create it with `new_file`."""
 
     def __init__(self, file: BinaryIO, temporary: Path, path: Path, *, replace: bool) -> None:
         self.file = file
@@ -46,17 +46,17 @@ class NewFile:
         self._replace = replace
 
     def begin_again(self) -> None:
-        """Drop what was written."""
+        """Discard what was written."""
         self.file.seek(0)
         self.file.truncate()
 
     def sync(self) -> None:
-        """Make what was written durable, to be looked at before `keep`."""
+        """Flush the file to disk, so that it can be verified before `keep`."""
         self.file.flush()
         os.fsync(self.file.fileno())
 
     def keep(self) -> None:
-        """Give the file its name, durably. Raises LocalError when another file took the name meanwhile."""
+        """Durably move the file to its destination. Raises LocalError if another file appeared there meanwhile."""
         if self._replace:
             self.temporary.replace(self._path)
         else:
@@ -73,7 +73,7 @@ class NewFile:
 
 @contextlib.contextmanager
 def new_file(path: Path, *, replace: bool) -> Iterator[NewFile]:
-    """A new file, readable by its user alone, that is gone at the end unless it was kept. Raises LocalError."""
+    """Yield a temporary file with mode 0600, which is removed on exit unless `keep` was called. Raises LocalError."""
     if path.exists() and not replace:
         raise _exists(path)
     try:
@@ -85,10 +85,10 @@ def new_file(path: Path, *, replace: bool) -> Iterator[NewFile]:
         finally:
             temporary.unlink(missing_ok=True)
     except OSError as problem:
-        raise LocalError(f"{path} cannot be written: {problem.strerror}.", field="file") from None
+        raise LocalError(f"cannot write {path}: {problem.strerror}.", field="file") from None
 
 
 def _exists(path: Path) -> LocalError:
     return LocalError(
-        f"{path} exists and was left as it is. Name another file, or add -force to replace it.", field="file"
+        f"{path} exists and was not changed. Choose another file, or add -force to overwrite it.", field="file"
     )

@@ -1,4 +1,4 @@
-"""Saving and restoring the state of a cluster: the calls of SnapshotService, which stream."""
+"""Saves and restores snapshots through the streaming calls of SnapshotService."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ STREAM_S_MAX = 6 * 3600.0
 PART_BYTES = 256 * 1024
 
 Progress = Callable[[int, int], None]
-"""Called with the bytes so far and about how many there will be."""
+"""A callback that receives the bytes transferred so far and the approximate total."""
 
 
 @dataclass(frozen=True)
 class SavedSnapshot:
-    """A snapshot file that was saved and verified. node_id: the node whose state it is."""
+    """A saved and verified snapshot file. `node_id` is the node that served it."""
 
     path: Path
     info: SnapshotInfo
@@ -41,9 +41,13 @@ class SavedSnapshot:
 
 @dataclass(frozen=True)
 class RestoredState:
-    """What a restore did. index: where it stands in the log. keys_replaced: every node is sealed, and opens with the
-    shares that belong to the snapshot. prepared: the nodes that had the snapshot when it took effect; the unprepared
-    ones fetch it by themselves."""
+    """The result of a restore.
+
+    index: the log index of the restore.
+    keys_replaced: every node is now sealed and needs the snapshot's key shares.
+    prepared: the nodes that had the snapshot when the restore took effect. The `unprepared` nodes fetch it
+        automatically.
+    """
 
     index: int
     snapshot_index: int
@@ -54,7 +58,7 @@ class RestoredState:
 
 @dataclass(frozen=True)
 class StoredSnapshot:
-    """A snapshot that the schedule has stored."""
+    """A scheduled snapshot."""
 
     name: str
     size: int
@@ -64,7 +68,7 @@ class StoredSnapshot:
 
 @dataclass(frozen=True)
 class StoredSnapshots:
-    """What a schedule has stored, and where: a folder of the leader, or s3://bucket/prefix."""
+    """The scheduled snapshots, and their location: a directory on the leader, or s3://bucket/prefix."""
 
     target: str
     snapshots: tuple[StoredSnapshot, ...]
@@ -75,12 +79,12 @@ def _no_progress(_done: int, _expected: int) -> None:
 
 
 class Snapshots:
-    """The state of the cluster as a file, and back. Every call needs a token with `sudo` on its path.
+    """Saves, restores and lists snapshots. Every call needs a token with `sudo` on its path.
 
-    run: makes a call that does not stream.
-    channel: the connection to an address.
-    clock: monotonic seconds.
-    sleep: waits that many seconds.
+    run: executes a unary call.
+    channel: returns the connection to an address.
+    clock: returns monotonic seconds.
+    sleep: waits for the given number of seconds.
     """
 
     def __init__(
@@ -99,16 +103,16 @@ class Snapshots:
         self._sleep = sleep
 
     def save(self, path: str | Path, *, replace: bool = False, progress: Progress = _no_progress) -> SavedSnapshot:
-        """Save the state of the cluster, as of now or later, to a new file. Nothing is left behind when that fails.
+        """Save a snapshot of the cluster's current state to a new file. On failure, no file is left behind.
 
-        The node verifies what it sends; what arrived is read back from the disk and verified before the file gets its
-        name. replace: also when the name is taken. Raises LocalError, and what every call raises.
+        The node verifies what it sends, and the file is read back and verified before it gets its final name. `replace`
+        allows overwriting an existing file. Raises LocalError, besides the errors of any call.
 
             client.snapshots.save("holdfast.hfsnap").info.metadata.index
         """
         path = Path(path)
         request = pb.SaveSnapshotRequest()
-        call = Call(_SERVICE + "SaveSnapshot", request, pb.SaveSnapshotResponse, _as_it_is, Effect.READ)
+        call = Call(_SERVICE + "SaveSnapshot", request, pb.SaveSnapshotResponse, _identity, Effect.READ)
         with new_file(path, replace=replace) as new:
 
             def attempt(address: str, metadata: tuple[tuple[str, str], ...]) -> pb.SavedSnapshot:
@@ -128,17 +132,20 @@ class Snapshots:
             info = inspect(new.temporary)
             if (info.size, info.sha256) != (saved.size, saved.sha256.hex()):
                 raise LocalError(
-                    f"{path}: what the disk gives back is not what the node sent. Check the disk.", field="file"
+                    f"{path}: the data read back from disk differs from what the node sent. Check the disk.",
+                    field="file",
                 )
             new.keep()
         return SavedSnapshot(path, info, saved.node_id)
 
     def restore(self, path: str | Path, *, force: bool = False, progress: Progress = _no_progress) -> RestoredState:
-        """Replace the state of the whole cluster by that of a file: everything that was written since is gone, on every
-        node. The file is checked first, here and by the node.
+        """Replace the state of the whole cluster with a snapshot. All later writes are lost on every node.
 
-        force: also when the file's keys are not the cluster's; all nodes are sealed then. Raises LocalError for a file
-        that is damaged, FailedPrecondition when the keys do not fit, OutcomeUnknown, and what every call raises.
+        The file is verified first, both locally and by the node. `force` allows a snapshot whose keys differ from the
+        cluster's, which seals all nodes.
+
+        Raises LocalError for a damaged file, FailedPrecondition if the keys differ, and OutcomeUnknown, besides the
+        errors of any call.
 
             client.snapshots.restore("holdfast.hfsnap")
         """
@@ -146,7 +153,7 @@ class Snapshots:
         return self._send_file(Path(path), force=force, progress=progress)
 
     def list(self) -> StoredSnapshots:
-        """The snapshots that the leader's schedule has stored, the newest first.
+        """Return the leader's scheduled snapshots, newest first.
 
         newest = client.snapshots.list().snapshots[0]
         """
@@ -156,7 +163,7 @@ class Snapshots:
 
     def _send_file(self, path: Path, *, force: bool, progress: Progress) -> RestoredState:
         options = pb.RestoreSnapshotRequest(options=pb.RestoreOptions(force=force))
-        call = Call(_SERVICE + "RestoreSnapshot", options, pb.RestoreSnapshotResponse, _as_it_is, Effect.ONCE)
+        call = Call(_SERVICE + "RestoreSnapshot", options, pb.RestoreSnapshotResponse, _identity, Effect.ONCE)
 
         def attempt(address: str, metadata: tuple[tuple[str, str], ...]) -> pb.RestoreSnapshotResponse:
             send = self._channel(address).stream_unary(
@@ -186,7 +193,7 @@ class Snapshots:
             self._sleep(session.failed(self._clock(), failure))
 
 
-def _as_it_is(response: Any) -> Any:
+def _identity(response: Any) -> Any:
     return response
 
 
@@ -203,16 +210,16 @@ def _receive(stream: Iterator[pb.SaveSnapshotResponse], new: NewFile, progress: 
     for message in stream:
         expected = message.expected_bytes or expected
         if message.offset != offset or (message.data and message.check != check_of(offset, message.data)):
-            raise Unavailable("a part of the snapshot was damaged on its way; try again")
+            raise Unavailable("a chunk of the snapshot was damaged in transit; retry")
         if message.HasField("saved"):
             if (message.saved.size, message.saved.sha256) != (offset, digest.digest()):
-                raise Unavailable("the snapshot is not what the node has sent; try again")
+                raise Unavailable("the received snapshot does not match the node's checksum; retry")
             return message.saved
         new.file.write(message.data)
         digest.update(message.data)
         offset += len(message.data)
         progress(offset, max(expected, offset))
-    raise Unavailable("the snapshot ended before the node had verified it; try again")
+    raise Unavailable("the snapshot stream ended before the node had verified it; retry")
 
 
 def _messages(

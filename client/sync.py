@@ -1,4 +1,4 @@
-"""The blocking client. What it offers is in `api.py`, what it knows in `calls/` and `session.py`; this sends and waits.
+"""The blocking client, which sends requests and waits. Its API is in `api.py`, its logic in `calls/` and `session.py`.
 
 with Client() as client:  # settings from HOLDFAST_ADDR, HOLDFAST_TOKEN, HOLDFAST_CACERT ...
     client.kv.put("myapp/db", {"username": "admin"})
@@ -37,15 +37,17 @@ T = TypeVar("T")
 
 
 class Client(ClientBase):
-    """A connection to a cluster. Safe to share between threads; close it, or use it in a `with` block.
+    """A thread-safe connection to a cluster. Close it, or use it in a `with` block.
 
-    config: by default from the environment (`ClientConfig.from_environment`).
-    clock: monotonic seconds that count on while the machine is suspended. sleep: waits that many seconds.
+    config: the settings; by default `ClientConfig.from_environment()`.
+    clock: returns monotonic seconds, including time that the machine was suspended.
+    sleep: waits for the given number of seconds.
 
-    Attributes: `kv` (versioned secrets), `sys` (seal and health), `raft` (members), `keys` (rekey, rotation, root
-    tokens), `seal_providers`, `logical` (any engine by path), `snapshots` (the whole state as a file; of the blocking
-    client alone).
-    Raises LocalError when a setting or a file that it names is wrong. Nothing is sent before the first call.
+    The API is grouped into `kv` (versioned secrets), `logical` (any engine by path), `sys` (sealing and health), `raft`
+    (membership), `keys` (rekey, rotation, root tokens), `seal_providers` (auto-unseal) and `snapshots` (blocking client
+    only).
+
+    Raises LocalError if a setting or a configured file is invalid. Nothing is sent before the first call.
     """
 
     def __init__(
@@ -72,39 +74,39 @@ class Client(ClientBase):
     def __exit__(self, *_exception: object) -> None:
         self.close()
 
-    # Few programs use these, and all would wait for their import.
+    # These groups are imported lazily, because few programs use them.
 
     @cached_property
     def sys(self) -> Sys:
-        """Seal and health."""
+        """Initialization, sealing and health."""
         from holdfast.client.api_operators import Sys
 
         return Sys(self._execute)
 
     @cached_property
     def raft(self) -> Raft:
-        """The members."""
+        """Cluster membership and autopilot."""
         from holdfast.client.api_operators import Raft
 
         return Raft(self._execute)
 
     @cached_property
     def keys(self) -> Keys:
-        """Rekey, rotation, root tokens."""
+        """Rekey, key rotation and root token generation."""
         from holdfast.client.api_keys import Keys
 
         return Keys(self._execute)
 
     @cached_property
     def seal_providers(self) -> SealProviders:
-        """What else wraps the root key."""
+        """Auto-unseal providers."""
         from holdfast.client.seal_providers import SealProviders
 
         return SealProviders(self._execute)
 
     @cached_property
     def snapshots(self) -> Snapshots:
-        """The whole state as a file."""
+        """Snapshot save and restore."""
         from holdfast.client.snapshots import Snapshots
 
         return Snapshots(self._execute, self._state, self._channel, clock=self._clock, sleep=self._sleep)
@@ -112,10 +114,12 @@ class Client(ClientBase):
     def login_userpass(
         self, username: str, password: str, *, mount: str = "userpass", code: Code = ""
     ) -> LogicalResponse:
-        """Log in with a user name and a password; later calls use the token. mount: where the method is enabled.
-        code: of a second factor, or what asks for it by the name of its method, where one is wanted.
+        """Log in with a username and a password, and use the resulting token for later calls.
 
-        Raises Unauthenticated when they are wrong, PermissionDenied when the name is locked after failed logins.
+        mount: the mount path of the auth method.
+        code: if MFA is required, the passcode, or a callback that takes the MFA method's name and returns it.
+
+        Raises Unauthenticated for wrong credentials, and PermissionDenied if the user is locked out.
 
             client.login_userpass("alice", password)
         """
@@ -124,19 +128,19 @@ class Client(ClientBase):
     def login_approle(
         self, role_id: str, secret_id: str = "", *, mount: str = "approle", code: Code = ""
     ) -> LogicalResponse:
-        """Log in with a role id and, unless the role does without, a secret id; later calls use the token.
+        """Log in with a role ID and, if the role requires one, a secret ID. Later calls use the resulting token.
 
-        Raises Unauthenticated when they are wrong, have ended or may not be used from here.
+        Raises Unauthenticated if the credentials are wrong, have expired, or are not allowed from this address.
 
             client.login_approle(role_id, secret_id)
         """
         return self._logged_in(auth.approle(role_id, secret_id, mount), code)
 
     def login_jwt(self, jwt: str, role: str = "", *, mount: str = "jwt", code: Code = "") -> LogicalResponse:
-        """Log in with a token that somebody else has signed, such as a build server or Kubernetes; later calls use the
-        token of this login. role: the auth method's default when empty.
+        """Log in with a JWT, such as one from a CI system or Kubernetes. Later calls use the resulting token.
 
-        Raises Unauthenticated when it is not for the role, has ended, or is signed by somebody who is not trusted.
+        An empty `role` selects the auth method's default role. Raises Unauthenticated if the JWT does not match the
+        role, has expired, or has an untrusted signature.
 
             client.login_jwt(Path("/var/run/secrets/tokens/holdfast").read_text(), "web")
         """
@@ -146,10 +150,11 @@ class Client(ClientBase):
         return self.logged_in(self._execute(call), code)
 
     def logged_in(self, answer: LogicalResponse, code: Code = "") -> LogicalResponse:
-        """Go on with the answer to a login by path: prove a second factor, where one is wanted; later calls use the
-        token. code: see `login_userpass`. Raises PermissionDenied when the code is missing or wrong.
+        """Complete a login made through `logical`: validate MFA if required, and use the token for later calls.
 
-        client.logged_in(client.logical.write("auth/kerberos/login", data))
+        `code` is as in `login_userpass`. Raises PermissionDenied if the passcode is missing or wrong.
+
+            client.logged_in(client.logical.write("auth/kerberos/login", data))
         """
         enrolled = {method: self._execute(call) for method, call in auth.enrolments(answer, code).items()}
         keys = {method: str((given.data or {}).get("url")) for method, given in enrolled.items()}
@@ -159,7 +164,7 @@ class Client(ClientBase):
         return answer
 
     def close(self) -> None:
-        """End all connections; calls under way fail with Unavailable. A closed client makes no more calls."""
+        """Close all connections. Calls in flight fail with Unavailable, and the client cannot be used afterwards."""
         with self._lock:
             self._closed = True
             channels = list(self._channels.values())
@@ -190,7 +195,7 @@ class Client(ClientBase):
         return KvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep)
 
     def _stream(self, call: Call[Any], attempt: Attempt) -> Any:
-        """Begin a call whose answers are many."""
+        """Start a server-streaming call."""
         return self._channel(attempt.address).unary_stream(
             call.method,
             request_serializer=type(call.request).SerializeToString,
@@ -214,9 +219,9 @@ class Client(ClientBase):
             return self._connect(address)
 
     def _connect(self, address: str) -> grpc.Channel:
-        """The connection to an address. The caller holds the lock."""
+        """Return the channel to an address. The caller must hold the lock."""
         if self._closed:
-            raise RuntimeError("this client is closed; make a new one")
+            raise RuntimeError("this client is closed; create a new one")
         if address not in self._channels:
             config = self._state.config
             self._channels[address] = grpc.secure_channel(address, self._credentials, options(config, address))

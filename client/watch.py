@@ -1,6 +1,6 @@
-"""Watching for changes of secrets: a stream to some node is kept open, and goes on at another one where it breaks.
+"""Watches secrets for changes over a stream that fails over to another node when it breaks.
 
-`Position` and `Attempts` are what both clients know of a watch; `watch_aio.py` is the asyncio client's.
+Both clients use `Position` and `Attempts`. The asyncio watch is in `watch_aio.py`.
 """
 
 from __future__ import annotations
@@ -21,84 +21,84 @@ QUIET = (KvEventKind.STANDING, KvEventKind.HEARTBEAT)
 
 
 class OpenStream(Protocol):
-    """Begins a call to an address whose answers are many."""
+    """Starts a server-streaming call to one address."""
 
     def __call__(self, call: Call[Any], attempt: Attempt, /) -> Any: ...
 
 
 class Position:
-    """What a watch was asked for, and how far it has reported. Pure; times are seconds of the client's clock."""
+    """A watch's request and its progress. Times are seconds on the client's clock."""
 
     def __init__(self, call: Call[KvEvent]) -> None:
         assert isinstance(call.request, pb.WatchRequest)
         self._call = call
         self._request = call.request
-        self._asked_s = 0.0
+        self._requested_s = 0.0
         self.revision = call.request.since_revision
         self.current_s = float("-inf")
-        """Everything acknowledged up to this moment has been reported."""
+        """Every write acknowledged before this time has been reported."""
 
     def ask(self, now: float) -> Call[KvEvent]:
-        """What to send now, to whichever node."""
-        self._asked_s = now
+        """Return the call that resumes the watch from the current revision, on any node."""
+        self._requested_s = now
         self._request.since_revision = self.revision
         return self._call
 
     def received(self, response: pb.WatchResponse) -> KvEvent:
-        """Take a node's message."""
+        """Advance the position, and return the response's event."""
         event = self._call.convert(response)
         self.revision = event.revision
         if event.kind is KvEventKind.HEARTBEAT:
-            self.current_s = self._asked_s + response.heartbeat.current_ms / 1000
+            self.current_s = self._requested_s + response.heartbeat.current_ms / 1000
         return event
 
 
 class Attempts:
-    """The attempts to have a watch stand. Once it does, the time for finding another node begins anew."""
+    """The attempts to establish a watch. Each established stream resets the deadline for failing over."""
 
     def __init__(self, state: ClientState, position: Position, clock: Callable[[], float]) -> None:
         self._state = state
         self._position = position
         self._clock = clock
         self._session = self._begin()
-        self._stands = False
+        self._established = False
 
     def _begin(self) -> CallSession:
         return self._state.begin(self._position.ask(self._clock()), self._clock())
 
     def next(self) -> Attempt:
-        self._stands = False
+        self._established = False
         return self._session.attempt(self._clock())
 
     def received(self, response: pb.WatchResponse) -> KvEvent:
-        if not self._stands:
-            self._stands = True
+        if not self._established:
+            self._established = True
             self._session.succeeded()
         return self._position.received(response)
 
     def failed(self, failure: RpcFailure) -> float:
-        """How many seconds to wait before the next attempt. Raises what the watch ends with."""
-        if self._stands:
+        """Return the delay in seconds before the next attempt, or raise the error that ends the watch."""
+        if self._established:
             self._session = self._begin()
-            self._session.attempt(self._clock())  # at the node that has served until now
+            self._session.attempt(self._clock())  # starts at the node that served the watch
         return self._session.failed(self._clock(), failure)
 
 
 class Broken:
-    """Stands for the error of a stream that gave none."""
+    """The failure of a stream that ended without a gRPC error."""
 
     def code(self) -> grpc.StatusCode:
         return grpc.StatusCode.UNAVAILABLE
 
     def details(self) -> str:
-        return "the watch was not answered, or ended"
+        return "the watch timed out or ended"
 
     def trailing_metadata(self) -> None:
         return None
 
 
 class Watch:
-    """What the watches of both clients are made of."""
+    """The base class of the blocking and the asyncio watch."""
 
     def __init__(self, state: ClientState, call: Call[KvEvent], stream: OpenStream, clock: Callable[[], float]) -> None:
         self._state = state
@@ -113,22 +113,26 @@ class Watch:
 
     @property
     def revision(self) -> int:
-        """How far everything has been reported. A later watch goes on from there: `watch(..., since=revision)`."""
+        """The revision up to which all changes have been reported. Resume with `watch(..., since=revision)`."""
         return self._position.revision
 
     @property
     def age_s(self) -> float:
-        """How old the latest moment is up to which everything acknowledged has been reported; infinite before the first
-        heartbeat. No more than `heartbeat_s` and the way of a message, while the node serves."""
+        """The seconds since the latest time up to which all acknowledged writes have been reported.
+
+        It is infinite before the first heartbeat, and at most `heartbeat_s` plus the network delay while the node is
+        serving.
+        """
         return self._clock() - self._position.current_s
 
 
 class KvWatch(Watch):
-    """Iterate over it for the changes. `events` gives every event, heartbeats included.
+    """An iterable of changes. `events` also yields the heartbeats.
 
-    Where the connection breaks, it goes on at another node and gets what it missed, or an event that says to
-    resynchronize. Iterating raises what a read would when the token may read no longer, and Unavailable when no node
-    serves for the client's `timeout_s`. `close` ends it from any thread; so does leaving its `with` block.
+    If the connection breaks, the watch resumes on another node and receives either the missed changes or a
+    RESYNCHRONIZE event. If the token loses access, iteration raises the error that a read would. It raises Unavailable
+    if no node serves the watch for the client's `timeout_s`. Stop it with `close`, from any thread, or by leaving its
+    `with` block.
     """
 
     def __init__(
@@ -142,7 +146,7 @@ class KvWatch(Watch):
     ) -> None:
         super().__init__(state, call, stream, clock)
         self._sleep = sleep
-        self._lock = threading.RLock()  # `close` may be called by the garbage collector, in any thread
+        self._lock = threading.RLock()  # the garbage collector may call `close` in any thread
 
     def __enter__(self) -> Self:
         return self
@@ -151,7 +155,7 @@ class KvWatch(Watch):
         self.close()
 
     def close(self) -> None:
-        """End it. Whoever iterates is through."""
+        """Stop the watch, which ends any iteration."""
         with self._lock:
             self._closed = True
             if self._open is not None:
@@ -161,7 +165,7 @@ class KvWatch(Watch):
         return (event for event in self.events() if event.kind not in QUIET)
 
     def events(self) -> Iterator[KvEvent]:
-        """Every event, until it is closed."""
+        """Yield every event, including heartbeats, until the watch is closed."""
         attempts = Attempts(self._state, self._position, self._clock)
         while not self._closed:
             attempt = attempts.next()

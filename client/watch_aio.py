@@ -1,4 +1,4 @@
-"""`watch.py` for the asyncio client."""
+"""The asyncio version of `watch.py`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from holdfast.client.watch import QUIET, Attempts, Broken, OpenStream, Watch
 
 
 class AsyncKvWatch(Watch):
-    """`KvWatch` for `async for`, in the event loop of its client."""
+    """The `async for` version of `KvWatch`. Use it in its client's event loop."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class AsyncKvWatch(Watch):
         self.close()
 
     def close(self) -> None:
-        """End it. Whoever iterates is through."""
+        """Stop the watch, which ends any iteration."""
         self._closed = True
         if self._open is not None:
             self._open.cancel()
@@ -48,7 +48,7 @@ class AsyncKvWatch(Watch):
                 yield event
 
     async def events(self) -> AsyncIterator[KvEvent]:
-        """Every event, until it is closed."""
+        """Yield every event, including heartbeats, until the watch is closed."""
         attempts = Attempts(self._state, self._position, self._clock)
         while not self._closed:
             attempt = attempts.next()
@@ -67,7 +67,7 @@ class AsyncKvWatch(Watch):
                 failure = problem
             except TimeoutError:
                 pass
-            except asyncio.CancelledError:  # of the stream, when this watch or its client was closed
+            except asyncio.CancelledError:  # closing the watch or its client cancels the stream
                 if ending():
                     raise
             finally:
@@ -77,6 +77,6 @@ class AsyncKvWatch(Watch):
 
 
 def ending() -> bool:
-    """Whether the task that runs is cancelled, and not just the call that it awaits."""
+    """Return whether the current task is being cancelled, as opposed to only the call that it awaits."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0

@@ -1,2 +1,3 @@
-"""Layer 0, the wire: `v1/*.proto` with their generated stubs, and the one error table. Imports nothing of the
-project."""
+"""Layer 0, the wire protocol: `v1/*.proto`, their generated stubs, and the error table. Imports nothing else from
+Holdfast.
+"""

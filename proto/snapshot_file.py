@@ -1,5 +1,6 @@
-"""The snapshot file: the whole replicated state of a cluster in one file. Standard library only, so that the light
-client can check a file as well as a node can.
+"""The snapshot file format, which holds a cluster's whole replicated state.
+
+This module needs only the standard library, so that the client can verify a file just as a node does.
 
     file     = head blocks end
     head     = magic (8 bytes) format (2, 1) length (4) metadata (`length` bytes of JSON) SHA-256 of all that (32)
@@ -7,9 +8,9 @@ client can check a file as well as a node can.
     record   = key length (2) key value length (4) value; keys strictly ascending over the whole file
     end      = 0 (4) SHA-256 of everything before it (32)
 
-Numbers are big-endian. Keys are ciphertext names behind a class byte, values are envelopes (`storage/keys.py`,
-`storage/envelope.py`). The metadata is not secret: it says what the file is, counts its records by class, and has the
-SHA-256 of all records, so that a file is not only undamaged but complete.
+Numbers are big-endian. A key is a class byte followed by an encrypted name, and a value is an envelope (see
+`storage/keys.py` and `storage/envelope.py`). The metadata is not secret. It includes the record counts by class and the
+SHA-256 of all records, which prove that the file is complete.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ FORMAT = 1
 SUFFIX = ".hfsnap"
 
 CLASSES = {b"c": "cluster", b"l": "local", b"s": "shared"}
-"""The classes of keys, by their first byte."""
+"""The name of each key class, by the key's first byte."""
 
 METADATA_BYTES_MAX = 256 * 1024
 BLOCK_BYTES = 64 * 1024
-"""A block is closed when it has reached this size."""
+"""The size at which a block is closed."""
 BLOCK_BYTES_MAX = 8 * 1024 * 1024
 KEY_BYTES_MAX = 4096
 
@@ -44,12 +45,12 @@ _DIGEST_BYTES = 32
 
 
 class SnapshotDamaged(InvalidArgument):
-    """The file is no snapshot, or is damaged. Use another one; nothing was changed."""
+    """The file is not a snapshot, or is damaged. Nothing was changed; use another file."""
 
 
 @dataclass(frozen=True)
 class SnapshotMember:
-    """A member of the cluster when the snapshot was made."""
+    """A member of the cluster at the time of the snapshot."""
 
     node_id: str
     cluster_address: str
@@ -59,13 +60,13 @@ class SnapshotMember:
 
 @dataclass(frozen=True)
 class SnapshotMetadata:
-    """What a snapshot says about itself.
+    """The metadata in a snapshot's header.
 
-    key_set: names the set of shares that opens it.
-    index, term, cluster_time_ms: the last log entry that is in it.
-    created: RFC 3339, by the clock of the node that made it.
-    records: how many, by class.
-    content_bytes, content_sha256: of all records one behind the other.
+    key_set: the ID of the set of key shares that can open it.
+    index, term, cluster_time_ms: the last log entry that it includes.
+    created: the creation time in RFC 3339, by the clock of the node that created it.
+    records: the number of records in each class.
+    content_bytes, content_sha256: the size and hash of all records, concatenated.
     """
 
     cluster_id: str
@@ -83,49 +84,49 @@ class SnapshotMetadata:
     content_sha256: str
 
     def encode(self) -> bytes:
-        """The metadata as it stands in a file."""
+        """Encode the metadata as it is stored in the file."""
         return json.dumps(asdict(self), sort_keys=True, separators=(",", ":")).encode()
 
 
 def check_of(offset: int, data: bytes) -> int:
-    """The checksum of a part of a file on its way."""
+    """Return the CRC-32 that protects a chunk in transit."""
     return zlib.crc32(data, zlib.crc32(offset.to_bytes(8, "big")))
 
 
 def encode_record(key: bytes, value: bytes) -> bytes:
-    """A record as it stands in a block."""
+    """Encode a record as it is stored in a block."""
     assert 0 < len(key) <= KEY_BYTES_MAX
     return b"".join((_KEY_LENGTH.pack(len(key)), key, _LENGTH.pack(len(value)), value))
 
 
 class SnapshotWriter:
-    """Makes a file, part by part: `head` once, `block` for each run of records, `end` once. size: bytes so far."""
+    """Encodes a file in parts: call `head`, then `block` repeatedly, then `end`. `size` counts the bytes so far."""
 
     def __init__(self) -> None:
         self._digest = hashlib.sha256()
         self.size = 0
 
-    def _took(self, data: bytes) -> bytes:
+    def _track(self, data: bytes) -> bytes:
         self._digest.update(data)
         self.size += len(data)
         return data
 
     def head(self, metadata: SnapshotMetadata) -> bytes:
-        """The beginning of the file."""
+        """Return the file's header."""
         encoded = metadata.encode()
         assert len(encoded) <= METADATA_BYTES_MAX
         head = _HEAD.pack(MAGIC, FORMAT, len(encoded)) + encoded
-        return self._took(head + hashlib.sha256(head).digest())
+        return self._track(head + hashlib.sha256(head).digest())
 
     def block(self, records: bytes) -> bytes:
-        """Whole records, in order."""
+        """Return a block that contains `records`, which must be whole and in order."""
         assert 0 < len(records) <= BLOCK_BYTES_MAX
-        return self._took(_LENGTH.pack(len(records)) + records)
+        return self._track(_LENGTH.pack(len(records)) + records)
 
     def end(self) -> bytes:
-        """The end of the file."""
-        zero = self._took(_LENGTH.pack(0))
-        return zero + self._took(self._digest.digest())
+        """Return the file's trailer."""
+        zero = self._track(_LENGTH.pack(0))
+        return zero + self._track(self._digest.digest())
 
     @property
     def digest(self) -> bytes:
@@ -134,48 +135,49 @@ class SnapshotWriter:
 
 
 class SnapshotReader:
-    """Reads and checks a file that is open for reading at its beginning. What it yields counts only once `records` has
-    come to its end without an error.
+    """Reads and verifies a snapshot from the start of an open file. Raises SnapshotDamaged.
 
-    Raises SnapshotDamaged. digest, size: of the whole file, known at the end.
+    The records can be trusted only after `records` has finished without an error. `digest` and `size` then describe the
+    whole file.
     """
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
         self._digest = hashlib.sha256()
         self.size = 0
-        head = self._take(_HEAD.size)
+        head = self._read_exactly(_HEAD.size)
         magic, form, length = _HEAD.unpack(head)
         if magic != MAGIC:
-            raise SnapshotDamaged("this is not a Holdfast snapshot: name a file that `snapshot save` has made")
+            raise SnapshotDamaged("this is not a Holdfast snapshot: use a file created by `snapshot save`")
         if form != FORMAT:
             raise SnapshotDamaged(
-                f"the snapshot has format {form}, this version reads {FORMAT}: use the one that made it"
+                f"the snapshot has format {form}, but this version reads format {FORMAT}: use the version that"
+                " created it"
             )
         if length > METADATA_BYTES_MAX:
-            raise _damaged("its head is")
-        encoded = self._take(length)
-        if self._take(_DIGEST_BYTES) != hashlib.sha256(head + encoded).digest():
-            raise _damaged("its head is")
+            raise _damaged("its header is")
+        encoded = self._read_exactly(length)
+        if self._read_exactly(_DIGEST_BYTES) != hashlib.sha256(head + encoded).digest():
+            raise _damaged("its header is")
         self.metadata = _decode_metadata(encoded)
 
-    def _take(self, size: int) -> bytes:
+    def _read_exactly(self, size: int) -> bytes:
         data = self._file.read(size)
         if len(data) != size:
-            raise SnapshotDamaged("the snapshot is cut short: use another one")
+            raise SnapshotDamaged("the snapshot is truncated: use another one")
         self._digest.update(data)
         self.size += size
         return data
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
-        """Every key and value, in order. At the end everything that the file says of itself has been checked."""
+        """Yield every key and value in order, then verify the file's hashes and counts."""
         content = hashlib.sha256()
         counts = dict.fromkeys(CLASSES.values(), 0)
         total, last = 0, b""
-        while length := _LENGTH.unpack(self._take(_LENGTH.size))[0]:
+        while length := _LENGTH.unpack(self._read_exactly(_LENGTH.size))[0]:
             if length > BLOCK_BYTES_MAX:
                 raise _damaged("a length in it is")
-            block = self._take(length)
+            block = self._read_exactly(length)
             content.update(block)
             total += length
             for key, value in _split(block):
@@ -189,16 +191,16 @@ class SnapshotReader:
 
     def _check_end(self, content: str, counts: dict[str, int], total: int) -> None:
         expected = self._digest.digest()
-        if self._take(_DIGEST_BYTES) != expected:
+        if self._read_exactly(_DIGEST_BYTES) != expected:
             raise _damaged("its SHA-256 is")
         if self._file.read(1):
-            raise SnapshotDamaged("there is more behind the snapshot's end: use another file")
+            raise SnapshotDamaged("the snapshot has trailing data: use another file")
         meta = self.metadata
         if (content, counts, total) != (meta.content_sha256, meta.records, meta.content_bytes):
             raise _damaged("its content is")
 
     def verify(self) -> None:
-        """Read to the end."""
+        """Read and verify the rest of the file."""
         for _ in self.records():
             pass
 
@@ -235,28 +237,28 @@ _NUMBERS = ("index", "term", "cluster_time_ms", "content_bytes")
 
 def _decode_metadata(encoded: bytes) -> SnapshotMetadata:
     try:
-        found = json.loads(encoded)
+        metadata = json.loads(encoded)
     except (ValueError, RecursionError):
         raise _damaged("its metadata is") from None
-    if not isinstance(found, dict) or set(found) != {field.name for field in fields(SnapshotMetadata)}:
+    if not isinstance(metadata, dict) or set(metadata) != {field.name for field in fields(SnapshotMetadata)}:
         raise _damaged("its metadata is")
     well_formed = (
-        all(_is_text(found[name]) for name in _TEXTS)
-        and all(_is_number(found[name]) for name in _NUMBERS)
-        and isinstance(found["records"], dict)
-        and set(found["records"]) == set(CLASSES.values())
-        and all(_is_number(count) for count in found["records"].values())
-        and isinstance(found["members"], list)
-        and all(_is_member(member) for member in found["members"])
+        all(_is_text(metadata[name]) for name in _TEXTS)
+        and all(_is_number(metadata[name]) for name in _NUMBERS)
+        and isinstance(metadata["records"], dict)
+        and set(metadata["records"]) == set(CLASSES.values())
+        and all(_is_number(count) for count in metadata["records"].values())
+        and isinstance(metadata["members"], list)
+        and all(_is_member(member) for member in metadata["members"])
     )
     if not well_formed:
         raise _damaged("its metadata is")
-    found["members"] = tuple(SnapshotMember(**member) for member in found["members"])
-    return SnapshotMetadata(**found)
+    metadata["members"] = tuple(SnapshotMember(**member) for member in metadata["members"])
+    return SnapshotMetadata(**metadata)
 
 
 def _is_text(value: object) -> bool:
-    """Texts are shown on terminals and sent on: no control characters, nothing that is no Unicode."""
+    """Return whether `value` is a printable string. Control characters could manipulate a terminal."""
     return isinstance(value, str) and value.isprintable()
 
 

@@ -1,1 +1,1 @@
-"""`holdfast agent`: logs in and renews, writes secrets into files, and runs a program with them."""
+"""`holdfast agent`: logs in and renews its token, renders secrets to files, and runs a program with them."""

@@ -1,7 +1,7 @@
-"""The agent itself: one loop that keeps a token, fills templates, and has a program run with what came of them.
+"""The agent's main loop, which maintains a token, renders templates, and supervises a child program.
 
-Everything that may have changed (a secret, the token, a signal, the program) sets one event. Then all templates are
-filled anew, which costs nothing for secrets that are still known, and only what differs is written.
+Any possible change (a secret, the token, a signal, the child's exit) sets one event. All templates are then rendered
+again from cached secrets, and only changed files are written.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("holdfast.agent")
 
 WAIT_S_MAX = 60.0
-"""The longest wait for secrets that cannot be read, and the longest time without a look at the clock, in seconds."""
+"""The maximum retry backoff, and the longest the loop sleeps before it checks the clock, in seconds."""
 
 HANDLED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
 
@@ -51,7 +51,7 @@ _uniform = secrets.SystemRandom().uniform
 
 
 class _Stopped(BaseException):
-    """A signal to end has come while the cluster was asked."""
+    """A termination signal arrived during a request to the cluster."""
 
 
 def _unix_s() -> float:
@@ -59,8 +59,10 @@ def _unix_s() -> float:
 
 
 class Agent:
-    """See the module. config: how to reach the cluster; its token is used where the agent does not log in. Raises
-    LocalError for templates and logins that are not supported; nothing was read or written then."""
+    """The agent. `config` says how to reach the cluster; its token is used if no auth method is configured.
+
+    Raises LocalError for an unsupported template or auth method, before any secret is read or any file is written.
+    """
 
     def __init__(
         self, settings: AgentSettings, config: ClientConfig, environment: Mapping[str, str], *,
@@ -70,12 +72,12 @@ class Agent:
         self._environment = environment
         self._clock = clock
         self._wall_clock = wall_clock
-        self._news = ChangeSignal()
+        self._wakeup = ChangeSignal()
         self._stopped = 0
         self._login = None if settings.method is None else Login(settings.method, config)
         self._wants_token = bool(self._login or settings.templates or settings.program)
         if self._wants_token and self._login is None and not config.token:
-            raise LocalError("there is no token: add an auto_auth.method, or set HOLDFAST_TOKEN.", field="config")
+            raise LocalError("no token is set: add an auto_auth.method, or set HOLDFAST_TOKEN.", field="config")
         self._proxy: Proxy | None = None
         if settings.proxy.listeners:
             from holdfast.client.agent.proxy.server import check_tls
@@ -84,22 +86,22 @@ class Agent:
         self._config = dataclasses.replace(config, wrap_ttl_s=0, token="" if self._login else config.token)
         self._client = Client(self._config)
         self._secrets = Secrets(
-            self._client, clock=clock, wall_clock=wall_clock, news=self._news.set, interval_s=settings.interval_s,
+            self._client, clock=clock, wall_clock=wall_clock, news=self._wakeup.set, interval_s=settings.interval_s,
             renew_at=settings.renew_at,
         )  # fmt: skip
-        self._templates = [(one, self._parsed(one)) for one in settings.templates]
-        self._child = None if settings.program is None else Child(settings.program, environment, self._news.set)
+        self._templates = [(spec, self._parse_template(spec)) for spec in settings.templates]
+        self._child = None if settings.program is None else Child(settings.program, environment, self._wakeup.set)
         self._token_due_s = 0.0
         self._token_s = 0.0
         self._failures = 0
         self._logging_in = False
-        self._owed: list[Sink] = []
-        self._untold = False
-        self._asks = False
-        self._reads_anew = False
+        self._pending_sinks: list[Sink] = []
+        self._files_changed = False
+        self._interruptible = False
+        self._reload_requested = False
         self._public: set[str] = set()
 
-    def _parsed(self, one: Rendered) -> Template:
+    def _parse_template(self, spec: Rendered) -> Template:
         more: dict[str, Function] = {
             "secret": self._secrets.secret,
             "secrets": self._secrets.names,
@@ -110,14 +112,14 @@ class Agent:
             "file": lambda path: Path(path).read_bytes().decode(),
             "timestamp": self._timestamp,
         }
-        name = one.destination or one.variable
+        name = spec.destination or spec.variable
         try:
-            source = one.contents or Path(one.source).read_bytes().decode("utf-8-sig")
-            return parse_template(source, more, strict=one.strict, left=one.left, right=one.right)
+            source = spec.contents or Path(spec.source).read_bytes().decode("utf-8-sig")
+            return parse_template(source, more, strict=spec.strict, left=spec.left, right=spec.right)
         except TemplateError as error:
             raise LocalError(f"the template for {name}: {error}.", field="template") from None
         except (OSError, ValueError):
-            raise LocalError(f"the template {one.source} cannot be read.", field="template") from None
+            raise LocalError(f"cannot read the template {spec.source}.", field="template") from None
 
     def _must_env(self, name: str) -> str:
         if name not in self._environment:
@@ -128,14 +130,16 @@ class Agent:
         if form == "unix":
             return str(int(self._wall_clock()))
         if form:
-            raise TemplateError('timestamp takes nothing, or "unix"')
+            raise TemplateError('timestamp takes no argument, or "unix"')
         return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(self._wall_clock()))
 
-    # --- the loop
+    # --- main loop
 
     def run(self) -> int:
-        """Do it until a signal ends it, the program does, or all is done once. Returns the exit code. Raises what an
-        agent ends with that is told to give up."""
+        """Run until a signal arrives, the child exits, or `exit_after_auth` is satisfied. Return the exit code.
+
+        Raises the last error if the agent is configured to exit on failure.
+        """
         if self._child is not None:
             self._child.ignored = ignored(HANDLED)
         for number in HANDLED:
@@ -146,7 +150,7 @@ class Agent:
                 return self._until_stopped()
             finally:
                 if self._child is not None:
-                    self._child.stop()  # which may have something to ask until then
+                    self._child.stop()  # first, because it may use the proxy until it exits
                 if self._proxy is not None:
                     self._proxy.close()
                 self._secrets.close()
@@ -158,7 +162,7 @@ class Agent:
         from holdfast.client.agent.proxy.proxy import Proxy
 
         self._proxy = Proxy(
-            self._settings.proxy, self._config, own=lambda: self._client.token, ended=self._token_has_ended,
+            self._settings.proxy, self._config, own=lambda: self._client.token, ended=self._on_token_invalid,
             quits=lambda: os.kill(os.getpid(), signal.SIGTERM),
         )  # fmt: skip
 
@@ -166,54 +170,54 @@ class Agent:
         if self._proxy is not None:
             self._proxy.metrics.count(name)
 
-    def _token_has_ended(self) -> None:
-        if not self._failures:  # else it is tried in its time
+    def _on_token_invalid(self) -> None:
+        if not self._failures:  # otherwise the backoff applies
             self._token_due_s = 0.0
-            self._news.set()
+            self._wakeup.set()
 
     @contextlib.contextmanager
-    def _asking(self) -> Iterator[None]:
-        """While the cluster is asked, which may take long: a signal to end does not wait for that."""
-        self._asks = True
+    def _allow_interrupt(self) -> Iterator[None]:
+        """Allow a termination signal to interrupt the enclosed requests, which may be slow."""
+        self._interruptible = True
         try:
             if self._stopped:
                 raise _Stopped
             yield
         finally:
-            self._asks = False
+            self._interruptible = False
 
     def _until_stopped(self) -> int:
         while True:
-            self._news.clear()
-            code = self._turn()
+            self._wakeup.clear()
+            code = self._run_once()
             if code is not None:
                 return code
-            self._news.wait(max(0.0, min(self._next_s() - self._clock(), WAIT_S_MAX)))
+            self._wakeup.wait(max(0.0, min(self._next_s() - self._clock(), WAIT_S_MAX)))
 
-    def _turn(self) -> int | None:
-        """One round; the exit code, when it was the last."""
+    def _run_once(self) -> int | None:
+        """Run one iteration. Return the exit code if it was the last."""
         if self._stopped:
             return 0 if self._child is None else self._child_stopped()
         if self._child is not None and (ended := self._child.exit_code) is not None:
-            log.info("the program has ended with code %d", ended)
+            log.info("the program exited with code %d", ended)
             return ended
-        if self._reads_anew:
-            self._reads_anew = False
+        if self._reload_requested:
+            self._reload_requested = False
             self._read_certificates()
         self._logging_in = True
         try:
-            with self._asking():
+            with self._allow_interrupt():
                 self._keep_token()
                 self._logging_in = False
-                problem = self._give_owed()
-            self._fill()
+                problem = self._write_pending_sinks()
+            self._render_all()
             if problem is not None:
                 raise problem
         except _Stopped:
-            self._news.set()
+            self._wakeup.set()
         except HoldfastError as error:
             if isinstance(error, Unauthenticated):
-                self._token_due_s = 0.0  # the token has ended before its time
+                self._token_due_s = 0.0  # the token was revoked or expired early
             self._failed(error)
         else:
             self._failures = 0
@@ -227,9 +231,9 @@ class Agent:
         return self._child.exit_code or 0
 
     def _failed(self, error: Exception) -> None:
-        """Go on with what is there, and try again later. Raises it where the agent is to give up."""
+        """Log the error and schedule a retry, or raise it if the agent is configured to exit."""
         self._failures += 1
-        log.warning("this will be tried again: %s", error)
+        log.warning("failed, will retry: %s", error)
         if self._logging_in and self._settings.method is not None:
             self._count("auth.failure")
             exits = self._settings.method.exits
@@ -239,35 +243,35 @@ class Agent:
             raise error
 
     def _next_s(self) -> float:
-        """When there is something to do, by the clock."""
+        """Return the clock time of the next scheduled work."""
         if self._failures:
             method = self._settings.method
             low, high = (method.min_backoff_s, method.max_backoff_s) if method else (1.0, WAIT_S_MAX)
             wait_s = min(low * (1 << min(self._failures - 1, 16)), high, WAIT_S_MAX)
-            return self._clock() + wait_s * _uniform(0.75, 1.0)  # spreads many agents
+            return self._clock() + wait_s * _uniform(0.75, 1.0)  # jitter
         return min(self._token_due_s, self._secrets.due_s)
 
     def _signalled(self, number: int, _frame: object) -> None:
-        self._news.set()
+        self._wakeup.set()
         if number in (signal.SIGTERM, signal.SIGINT):
             self._stopped = number
             if self._child is not None:
                 self._child.ends(number)
-            if self._asks:
-                self._asks = False
+            if self._interruptible:
+                self._interruptible = False
                 raise _Stopped
             return
-        self._reads_anew = self._reads_anew or number == signal.SIGHUP
+        self._reload_requested = self._reload_requested or number == signal.SIGHUP
         if self._child is not None:
             self._child.signal(number)
 
     def _read_certificates(self) -> None:
-        """Those of the listeners."""
+        """Reload the listeners' TLS certificates."""
         try:
             if self._proxy is not None:
                 self._proxy.reload()
         except LocalError as error:
-            log.error("the listeners go on with the certificates that they have: %s", error.message)
+            log.error("the listeners keep their current certificates: %s", error.message)
 
     @contextlib.contextmanager
     def _pid_file(self) -> Any:
@@ -284,7 +288,7 @@ class Agent:
     # --- the token
 
     def _keep_token(self) -> None:
-        """Have a token that is valid for a while. Raises HoldfastError."""
+        """Renew the token or log in again, if that is due. Raises HoldfastError."""
         if not self._wants_token or self._clock() < self._token_due_s:
             return
         auth: Mapping[str, Any]
@@ -292,22 +296,24 @@ class Agent:
             with contextlib.suppress(Unauthenticated, PermissionDenied):
                 auth = self._client.logical.write("auth/token/renew-self").auth or {}
                 if int(auth.get("lease_duration") or 0) > self._token_s / 2 or self._login is None:
-                    self._token_holds(auth)
+                    self._schedule_renewal(auth)
                     return
         if self._login is None:
-            found = self._client.logical.read("auth/token/lookup-self").data or {}
-            self._token_holds({"lease_duration": found.get("ttl", 0), "renewable": found.get("renewable", False)})
+            token_data = self._client.logical.read("auth/token/lookup-self").data or {}
+            self._schedule_renewal(
+                {"lease_duration": token_data.get("ttl", 0), "renewable": token_data.get("renewable", False)}
+            )
             return
         auth = self._login.log_in()
         self._client.token = str(auth["client_token"])
         self._secrets.forget_leases()
-        self._token_holds(auth)
-        self._owed = list(self._settings.sinks)
+        self._schedule_renewal(auth)
+        self._pending_sinks = list(self._settings.sinks)
         self._count("auth.success")
-        log.info("logged in by %s", self._login.method.type)
+        log.info("logged in with %s", self._login.method.type)
 
-    def _token_holds(self, auth: Mapping[str, Any]) -> None:
-        """When to see to the token next."""
+    def _schedule_renewal(self, auth: Mapping[str, Any]) -> None:
+        """Schedule the next renewal or login from the token's TTL."""
         duration_s = float(auth.get("lease_duration") or 0)
         if not duration_s:
             self._token_s, self._token_due_s = 0.0, float("inf")
@@ -315,21 +321,21 @@ class Agent:
             self._token_s = duration_s if auth.get("renewable") else 0.0
             self._token_due_s = self._clock() + duration_s * (RENEW_AT if auth.get("renewable") else 0.9)
         else:
-            self._token_s, self._token_due_s = 0.0, float("inf")  # it ends, and nothing can be done about it
+            self._token_s, self._token_due_s = 0.0, float("inf")  # it will expire, and cannot be replaced
 
-    def _give_owed(self) -> HoldfastError | None:
-        """Write the token into the sinks that do not have it yet; what kept one from it, which keeps nothing else."""
-        owed, self._owed, problem = self._owed, [], None
+    def _write_pending_sinks(self) -> HoldfastError | None:
+        """Write the token to the sinks that lack it. Return any error, so that it does not block the templates."""
+        owed, self._pending_sinks, problem = self._pending_sinks, [], None
         for sink in owed:
             try:
-                self._give(sink)
+                self._write_sink(sink)
             except HoldfastError as error:
-                self._owed.append(sink)
+                self._pending_sinks.append(sink)
                 problem = error
         return problem
 
-    def _give(self, sink: Sink) -> None:
-        """Write the token into a file."""
+    def _write_sink(self, sink: Sink) -> None:
+        """Write the token to a sink, wrapped if so configured."""
         text = self._client.token
         if sink.wrap_ttl_s:
             config = dataclasses.replace(self._config, token=text, wrap_ttl_s=sink.wrap_ttl_s)
@@ -340,58 +346,60 @@ class Agent:
 
     # --- templates
 
-    def _fill(self) -> None:
-        """Fill all templates, write what differs, and tell who wants to know. One that cannot be filled keeps no other
-        file waiting; then it raises why (HoldfastError)."""
+    def _render_all(self) -> None:
+        """Render all templates, write the changed files, run their commands, and notify the child.
+
+        A failing template does not block the others. The first HoldfastError is raised after they are written.
+        """
         texts: list[tuple[Rendered, str]] = []
         problems: list[HoldfastError] = []
-        with self._asking():
+        with self._allow_interrupt():
             self._secrets.begin()
-            for one, template in self._templates:
+            for spec, template in self._templates:
                 try:
-                    texts.append((one, self._text(one, template)))
+                    texts.append((spec, self._text(spec, template)))
                 except Unauthenticated:
                     raise
                 except HoldfastError as error:
                     problems.append(error)
         self._secrets.end(all_filled=not problems)
         commands: dict[str, Rendered] = {}
-        for one, text in texts:
+        for spec, text in texts:
             try:
-                if not one.destination or not self._written(one, text):
+                if not spec.destination or not self._write_file(spec, text):
                     continue
             except LocalError as error:
                 problems.append(error)
                 continue
-            self._untold = True
-            log.info("wrote %s", one.destination)
-            if one.command:
-                commands.setdefault(str(one.command), one)
-        for one in commands.values():
-            carry_out(one)
+            self._files_changed = True
+            log.info("wrote %s", spec.destination)
+            if spec.command:
+                commands.setdefault(str(spec.command), spec)
+        for spec in commands.values():
+            carry_out(spec)
         if problems:
             raise problems[0]
         if self._child is not None:
-            variables = {one.variable: text for one, text in texts if one.variable}
+            variables = {spec.variable: text for spec, text in texts if spec.variable}
             if done := self._child.have(variables):
                 log.info("the program was %s", done)
-            elif self._untold:
+            elif self._files_changed:
                 self._child.files_changed()
-            self._untold = False
+            self._files_changed = False
 
-    def _text(self, one: Rendered, template: Template) -> str:
+    def _text(self, spec: Rendered, template: Template) -> str:
         try:
             return template.render()
         except TemplateError as error:
-            raise TemplateError(f"the template for {one.destination or one.variable}: {error}") from None
+            raise TemplateError(f"the template for {spec.destination or spec.variable}: {error}") from None
 
-    def _written(self, one: Rendered, text: str) -> bool:
-        path = Path(one.destination)
+    def _write_file(self, spec: Rendered, text: str) -> bool:
+        path = Path(spec.destination)
         changed = files.write(
-            path, text, mode=one.mode, user=one.user, group=one.group, backup=one.backup,
-            makes_folders=one.makes_folders,
+            path, text, mode=spec.mode, user=spec.user, group=spec.group, backup=spec.backup,
+            makes_folders=spec.makes_folders,
         )  # fmt: skip
-        if one.mode is None and one.destination not in self._public and files.is_public(path):
-            self._public.add(one.destination)
-            log.warning('everybody on this machine can read %s: give its template perms, such as "0600"', path)
+        if spec.mode is None and spec.destination not in self._public and files.is_public(path):
+            self._public.add(spec.destination)
+            log.warning('%s is world-readable: set perms in its template, such as "0600"', path)
         return changed

@@ -1,4 +1,4 @@
-"""Taking settings out of a file of blocks, HCL or JSON, and noting all that is wrong with it. Pure."""
+"""Reads settings from an HCL or JSON configuration, collecting all errors. Does no I/O."""
 
 from __future__ import annotations
 
@@ -9,75 +9,75 @@ from holdfast.client.local_errors import LocalError
 from holdfast.common.durations import parse_seconds
 from holdfast.common.hcl import Body, Item, Lines, Misplaced, Value, parse
 
-_INSTEAD: Mapping[str, str] = {
-    "cache.persist": "leases are taken anew after a start",
-    "listener.tls_cipher_suites": "the usual ones of TLS 1.2 and 1.3 are taken",
-    "log_file": "the log goes to standard error, where the service manager takes it",
-    "log_format": "the log is lines of text",
-    "sink.aad": "write the token into a file that only its reader may read",
-    "sink.dh_path": "write the token into a file that only its reader may read",
-    "sink.dh_type": "write the token into a file that only its reader may read",
-    "telemetry": "the nodes have metrics: sys/metrics",
-    "vault.ca_path": "name one file with all certificates as ca_cert",
-    "vault.tls_skip_verify": "name the cluster's CA as ca_cert",
+_ALTERNATIVES: Mapping[str, str] = {
+    "cache.persist": "new leases are obtained after each start",
+    "listener.tls_cipher_suites": "the standard TLS 1.2 and 1.3 cipher suites are used",
+    "log_file": "the log goes to standard error, for the service manager to collect",
+    "log_format": "the log is always plain text",
+    "sink.aad": "write the token to a file that only its consumer can read",
+    "sink.dh_path": "write the token to a file that only its consumer can read",
+    "sink.dh_type": "write the token to a file that only its consumer can read",
+    "telemetry": "use the nodes' metrics at sys/metrics",
+    "vault.ca_path": "put all certificates in one file and set ca_cert",
+    "vault.tls_skip_verify": "set ca_cert to the cluster's CA",
 }
-"""What to do instead, by block and name."""
+"""The suggested alternative for each unsupported setting."""
 
 
 class Wrong(Exception):
-    """What a value must be."""
+    """A value has the wrong type. The message describes the expected value."""
 
 
 _TRUTH = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 
 
 def text(value: Any) -> str:
-    """A string."""
+    """Parse a string."""
     if not isinstance(value, str):
         raise Wrong("a string")
     return value
 
 
 def boolean(value: Any) -> bool:
-    """True or false, in the ways that Vault takes: also as 1 or 0, and in a string."""
-    found = _TRUTH.get(str(value).lower()) if isinstance(value, str | int) else None
-    if found is None:
+    """Parse a boolean. As in Vault, 1, 0 and quoted forms are accepted."""
+    result = _TRUTH.get(str(value).lower()) if isinstance(value, str | int) else None
+    if result is None:
         raise Wrong("true or false")
-    return found
+    return result
 
 
 def number(value: Any) -> float:
-    """A number that is not negative."""
+    """Parse a non-negative number."""
     if isinstance(value, int | float) and not isinstance(value, bool) and value >= 0:
         return value
     raise Wrong("a number")
 
 
 def duration(value: Any) -> float:
-    """Seconds."""
-    found = parse_seconds(str(value)) if isinstance(value, str | int | float) else None
-    if found is None:
+    """Parse a duration into seconds."""
+    result = parse_seconds(str(value)) if isinstance(value, str | int | float) else None
+    if result is None:
         raise Wrong('a duration, such as "5m"')
-    return float(found)
+    return float(result)
 
 
 _MEANT_OCTAL = frozenset((400, 440, 444, 600, 640, 644, 660, 664, 666, 700, 750, 755, 770, 775, 777))
 
 
 def mode(value: Any) -> int:
-    """The mode of a file: octal in a string, or 0640. 640 is another number, which nobody means."""
-    found = -1
+    """Parse a file mode: an octal string or literal such as 0640. A decimal such as 640 is rejected as a mistake."""
+    result = -1
     if isinstance(value, str) and value and not set(value) - set("01234567"):
-        found = int(value, 8)
+        result = int(value, 8)
     elif isinstance(value, int) and value not in _MEANT_OCTAL:
-        found = value
-    if not 0 <= found <= 0o777:
+        result = value
+    if not 0 <= result <= 0o777:
         raise Wrong('a mode, such as "0640"')
-    return found
+    return result
 
 
 def strings(value: Any) -> str | list[str]:
-    """A command: its words, or a line for a shell."""
+    """Parse a command: a list of arguments, or a shell command line."""
     if isinstance(value, str):
         return value
     if isinstance(value, list) and value and all(isinstance(one, str) for one in value):
@@ -86,11 +86,11 @@ def strings(value: Any) -> str | list[str]:
 
 
 Setting = tuple[str, Callable[[Any], Any]]
-"""The name that a value gets, and how it is read."""
+"""A setting's internal name and its parser."""
 
 
 class Blocks:
-    """A file and what is wrong with it."""
+    """A parsed configuration file and its collected errors."""
 
     def __init__(self, source: str) -> None:
         self._lines = Lines(source)
@@ -104,22 +104,22 @@ class Blocks:
             ) from None
 
     def top(self) -> Block:
-        """The whole file."""
+        """Return the top-level block."""
         return Block(self, "", "", self._body, 0)
 
     def refuse(self, at: int | None, what: str) -> None:
-        """Note what is wrong at an offset, or with the whole."""
+        """Record an error at an offset, or for the whole file if `at` is None."""
         self._problems.append((0 if at is None else self._lines.place(at)[0], what))
 
     def check(self) -> None:
-        """Raise LocalError with all that was noted."""
+        """Raise LocalError listing all recorded errors, if there are any."""
         if self._problems:
             lines = [f"  line {line}: {what}" if line else f"  {what}" for line, what in sorted(self._problems)]
-            raise LocalError("\n".join(["the configuration cannot be used:", *lines]), field="config")
+            raise LocalError("\n".join(["the configuration is invalid:", *lines]), field="config")
 
 
 class Block:
-    """One block; `label` is the string behind its name. What is taken out of it is known; `ends` refuses the rest."""
+    """One block. `label` is the string after its name. `ends` rejects every setting that was not read."""
 
     def __init__(self, blocks: Blocks, name: str, label: str, body: Body, at: int) -> None:
         self._blocks = blocks
@@ -130,31 +130,31 @@ class Block:
         self._known: set[str] = set()
 
     def settings(self, known: Mapping[str, Setting]) -> dict[str, Any]:
-        """Values by the names that they get."""
-        found: dict[str, Any] = {}
+        """Parse the known settings and return them by their internal names."""
+        result: dict[str, Any] = {}
         for item in self._body.items:
             if item.key not in known:
                 continue
             self._known.add(item.key)
             name, read = known[item.key]
             if item.value.value == "" and read is not text:
-                continue  # programs that write configurations leave such behind
+                continue  # configuration generators emit empty values
             try:
-                found[name] = read(_plain(item.value))
+                result[name] = read(_plain(item.value))
             except Wrong as wrong:
                 self._blocks.refuse(item.at, f"{self._named(item.key)} must be {wrong}")
-        return found
+        return result
 
     def blocks(self, name: str, *, most: int = 0, config: bool = False) -> Iterator[Block]:
-        """The blocks of a name, `most` at most. config: whether one has a block `config` with settings of its own."""
-        found = [one for item in self._body.items if item.key == name for one in self._of(item, config=config)]
+        """Yield the nested blocks with this name, at most `most` if set. `config` allows a `config` block in each."""
+        result = [one for item in self._body.items if item.key == name for one in self._of(item, config=config)]
         self._known.add(name)
-        if most and len(found) > most:
-            self._blocks.refuse(found[most]._at, f"there may be one {self._named(name)}")  # noqa: SLF001
-        yield from found[:most] if most else found
+        if most and len(result) > most:
+            self._blocks.refuse(result[most]._at, f"only one {self._named(name)} is allowed")  # noqa: SLF001
+        yield from result[:most] if most else result
 
     def _of(self, item: Item, *, config: bool) -> Iterator[Block]:
-        """`name "label" {}`, `name {}`, and JSON's `"name": {"label": {}}` and `"name": [{}, {}]`."""
+        """Yield the blocks of `name "label" {}`, `name {}`, or JSON `"name": {"label": {}}` and `"name": [{}, {}]`."""
         values = item.value.value if isinstance(item.value.value, list) else [item.value]
         for value in values:
             if not isinstance(value.value, Body):
@@ -170,25 +170,25 @@ class Block:
                 yield Block(self._blocks, item.key, item.labels[0] if item.labels else "", value.value, item.at)
 
     def inner(self, name: str) -> Block:
-        """The one block of a name; an empty one where there is none."""
+        """Return the single nested block with this name, or an empty block."""
         return next(self.blocks(name, most=1), None) or Block(self._blocks, name, "", Body(()), self._at)
 
     def config(self) -> dict[str, Any]:
-        """The settings of the block `config`, as they are."""
+        """Return the raw settings of the nested `config` block."""
         body = self.inner("config")._body  # noqa: SLF001
         return {item.key: _plain(item.value) for item in body.items}
 
     def refuse(self, what: str) -> None:
-        """Note what is wrong with this block."""
+        """Record an error in this block."""
         self._blocks.refuse(self._at, f"{self._name}: {what}")
 
     def ends(self, *harmless: str) -> None:
-        """Refuse what was not asked for. harmless: what changes nothing here."""
+        """Reject every setting that was not read, except the `harmless` ones, which have no effect here."""
         for item in self._body.items:
             if item.key in self._known or item.key in harmless:
                 continue
             named = self._named(item.key)
-            instead = _INSTEAD.get(named)
+            instead = _ALTERNATIVES.get(named)
             self._blocks.refuse(item.at, f"{named} is not supported{f': {instead}' if instead else ''}")
 
     def _named(self, key: str) -> str:
@@ -196,7 +196,7 @@ class Block:
 
 
 _LABELLED = frozenset(("env_template", "listener", "method", "sink"))
-"""Blocks that have a label; in JSON it is the name of a member."""
+"""Blocks that have a label. In JSON, the label is an object key."""
 
 
 def _plain(value: Value) -> Any:

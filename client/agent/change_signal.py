@@ -1,4 +1,4 @@
-"""Tells the agent's loop that something may have changed, from other threads and from handlers of signals."""
+"""Wakes the agent's loop from other threads and from signal handlers."""
 
 from __future__ import annotations
 
@@ -7,24 +7,26 @@ from queue import Empty, SimpleQueue
 
 
 class ChangeSignal:
-    """What threading.Event does. That one has a lock, and a signal that comes while the loop holds it would wait for
-    it for ever; `SimpleQueue.put` may interrupt itself."""
+    """An event that is safe to set from a signal handler.
+
+    `threading.Event` would deadlock if the signal arrived while the loop held its lock. `SimpleQueue.put` is reentrant.
+    """
 
     def __init__(self) -> None:
         self._queue: SimpleQueue[None] = SimpleQueue()
 
     def set(self) -> None:
-        """There is something."""
+        """Set the event."""
         if self._queue.empty():
             self._queue.put(None)
 
     def clear(self) -> None:
-        """It is looked at now; what comes from here on is new."""
+        """Clear the event."""
         with contextlib.suppress(Empty):
             for _ in range(self._queue.qsize()):
                 self._queue.get_nowait()
 
     def wait(self, timeout_s: float) -> None:
-        """Until there is something, or the time is over."""
+        """Wait until the event is set or the timeout passes."""
         with contextlib.suppress(Empty):
             self._queue.get(timeout=timeout_s)

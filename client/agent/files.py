@@ -1,4 +1,4 @@
-"""Files with secrets in them: whole or not at all, and never readable by others on the way."""
+"""Writes files that contain secrets atomically, without ever exposing them to other users during the write."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.client.local_errors import LocalError
 
 MODE = 0o644
-"""Of a file that was not there, where nothing is said, as Vault's agent has it."""
+"""The default mode of a new file, the same as in Vault Agent."""
 
 
 def write(
@@ -25,12 +25,14 @@ def write(
     backup: bool = False,
     makes_folders: bool = False,
 ) -> bool:
-    """Have a file hold a text; whether that changed anything. mode: None for that of the file that is there. Raises
-    LocalError."""
+    """Make the file contain `text`, and return whether it changed. Raises LocalError.
+
+    If `mode` is None, an existing file keeps its mode.
+    """
     try:
         return _write(path, text.encode(), mode, owner(user, group), backup=backup, makes_folders=makes_folders)
     except OSError as problem:
-        raise LocalError(f"{path} cannot be written: {problem.strerror}.", field="destination") from None
+        raise LocalError(f"cannot write {path}: {problem.strerror}.", field="destination") from None
 
 
 def _write(
@@ -38,24 +40,24 @@ def _write(
 ) -> bool:
     if makes_folders:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    there = None
+    existing = None
     with contextlib.suppress(FileNotFoundError):
-        there = path.stat()
-    if there is not None and not stat.S_ISREG(there.st_mode):
+        existing = path.stat()
+    if existing is not None and not stat.S_ISREG(existing.st_mode):
         raise LocalError(f"{path} is not a regular file.", field="destination")
     if mode is None:
-        mode = MODE if there is None else stat.S_IMODE(there.st_mode)
-    before = None if there is None else path.read_bytes()
-    if there is not None and before == content and stat.S_IMODE(there.st_mode) == mode:
+        mode = MODE if existing is None else stat.S_IMODE(existing.st_mode)
+    before = None if existing is None else path.read_bytes()
+    if existing is not None and before == content and stat.S_IMODE(existing.st_mode) == mode:
         return False
-    if backup and there is not None and before is not None:
-        _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(there.st_mode) & mode, owned)
+    if backup and existing is not None and before is not None:
+        _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(existing.st_mode) & mode, owned)
     _put(path, content, mode, owned)
     return True
 
 
 def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int]) -> None:
-    """Have a file hold this, whole, or as it was."""
+    """Replace the file atomically."""
     partial = path.with_name(f".{path.name}.{os.getpid()}.new")
     with contextlib.suppress(FileNotFoundError):
         partial.unlink()
@@ -66,7 +68,7 @@ def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int]) -> None:
             file.flush()
             if owned != (-1, -1):
                 os.fchown(file.fileno(), *owned)
-            os.fchmod(file.fileno(), mode)  # last: until then it is its writer's alone
+            os.fchmod(file.fileno(), mode)  # last, so that the file is private until now
             os.fsync(file.fileno())
         partial.replace(path)
     except BaseException:
@@ -76,7 +78,7 @@ def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int]) -> None:
 
 
 def is_public(path: Path) -> bool:
-    """Whether everybody on this machine can read a file, as far as it and its folder say."""
+    """Return whether a file is world-readable, judging by its own mode and its directory's."""
     try:
         return bool(path.stat().st_mode & stat.S_IROTH and path.parent.stat().st_mode & stat.S_IXOTH)
     except OSError:
@@ -84,7 +86,7 @@ def is_public(path: Path) -> bool:
 
 
 def owner(user: str, group: str) -> tuple[int, int]:
-    """Ids by name or number; -1 for nobody in particular. Raises LocalError."""
+    """Resolve user and group names or numbers to IDs, with -1 for an empty one. Raises LocalError."""
     try:
         return (
             int(user) if user.isdigit() else pwd.getpwnam(user).pw_uid if user else -1,

@@ -1,4 +1,4 @@
-"""How the agent logs in: by the methods of Vault's agent, each a write to `auth/<mount>/login`."""
+"""Auto-auth: logs in with Vault Agent's methods, each a write to `auth/<mount>/login`."""
 
 from __future__ import annotations
 
@@ -23,24 +23,26 @@ Config = Mapping[str, Any]
 
 
 class Login:
-    """Logs in, again and again if need be. What a file held is remembered, for some are removed once they are read.
-    Raises LocalError for a method or a setting that is not supported."""
+    """Logs in, repeatedly if necessary. Raises LocalError for an unsupported method or setting.
+
+    The contents of credential files are cached, because some files are removed after they are read.
+    """
 
     def __init__(self, method: Method, config: ClientConfig) -> None:
         self.method = method
         self._read: dict[str, str] = {}
         self.secret_id = ("", "")
-        """What the file with the secret id held, and the secret id."""
+        """The content of the secret ID file, and the secret ID after any unwrapping."""
         known = _METHODS.get(method.type)
         if known is None:
             raise LocalError(
-                f"auto_auth.method: the type {method.type} is not supported; there are {', '.join(sorted(_METHODS))}.",
+                f"auto_auth.method: the type {method.type} is not supported; use one of {', '.join(sorted(_METHODS))}.",
                 field="config",
             )
-        self._data, takes = known
-        if unknown := sorted(method.config.keys() - set(takes)):
+        self._data, accepted = known
+        if unknown := sorted(method.config.keys() - set(accepted)):
             raise LocalError(
-                f"auto_auth.method: {method.type} does not take {', '.join(unknown)}; it takes {', '.join(takes)}.",
+                f"auto_auth.method: {method.type} does not take {', '.join(unknown)}; it takes {', '.join(accepted)}.",
                 field="config",
             )
         namespace = method.namespace.strip("/") or config.namespace
@@ -54,7 +56,7 @@ class Login:
             self._config = dataclasses.replace(self._config, **files)
 
     def log_in(self) -> Mapping[str, Any]:
-        """A new token, as Vault's `auth`. Raises HoldfastError."""
+        """Log in and return the response's `auth` object. Raises HoldfastError."""
         path, data = self._data(self, self.method.config)
         with Client(self._config) as client:
             if self.method.type == "token_file":
@@ -64,11 +66,11 @@ class Login:
                     "client_token": data["token"], "lease_duration": found.get("ttl", 0),
                     "renewable": found.get("renewable", False),
                 }  # fmt: skip
-            answer = client.logical.write(f"auth/{self.method.mount}/{path}", data)
-            return _token_of(answer)
+            response = client.logical.write(f"auth/{self.method.mount}/{path}", data)
+            return _token_of(response)
 
-    def of_file(self, name: str, *, default: str = "", removes: bool = False) -> str:
-        """What the file holds that a setting names. removes: whether it is removed then; what it held stays known."""
+    def read_file(self, name: str, *, default: str = "", removes: bool = False) -> str:
+        """Read the file that a setting names. With `removes`, delete the file; its content stays cached."""
         named = str(self.method.config.get(name) or default)
         if not named:
             raise LocalError(f"auto_auth.method: {self.method.type} needs {name}.", field="config")
@@ -77,41 +79,43 @@ class Login:
             self._read[name] = path.read_text(encoding="utf-8-sig").strip()
         except FileNotFoundError:
             if name not in self._read:
-                raise LocalError(f"{path} is not there yet.", field=name) from None
+                raise LocalError(f"{path} does not exist yet.", field=name) from None
             return self._read[name]
         except (OSError, ValueError):
-            raise LocalError(f"{path} cannot be read.", field=name) from None
+            raise LocalError(f"cannot read {path}.", field=name) from None
         if removes:
             with contextlib.suppress(OSError):
                 path.unlink()
         return self._read[name]
 
-    def unwrapped(self, token: str, created_at: str) -> str:
-        """The secret id in a wrapped answer, if it was wrapped where it should have been."""
+    def unwrap_secret_id(self, token: str, created_at: str) -> str:
+        """Unwrap a secret ID, after checking that the wrapping token was created at the expected path."""
         with Client(self._config) as client:
             looked_up = client.logical.write("sys/wrapping/lookup", {"token": token}).data or {}
             if str(looked_up.get("creation_path", "")).strip("/") != created_at.strip("/"):
                 raise LocalError(
-                    "the secret id was wrapped elsewhere than secret_id_response_wrapping_path says: somebody may have"
-                    " put another in its place.",
+                    "the wrapping token's creation path does not match secret_id_response_wrapping_path: the"
+                    " secret ID may have been substituted.",
                     field="secret_id_response_wrapping_path",
                 )
             client.token = token
             found = (client.logical.write("sys/wrapping/unwrap").data or {}).get("secret_id")
         if not isinstance(found, str):
-            raise LocalError("the wrapped answer holds no secret id.", field="secret_id_file_path")
+            raise LocalError("the wrapped response contains no secret ID.", field="secret_id_file_path")
         return found
 
     def __repr__(self) -> str:
         return f"<Login by {self.method.type}>"
 
 
-def _token_of(answer: LogicalResponse) -> Mapping[str, Any]:
-    auth = answer.auth or {}
+def _token_of(response: LogicalResponse) -> Mapping[str, Any]:
+    auth = response.auth or {}
     if auth.get("mfa_requirement"):
-        raise HoldfastError("this login takes a second factor, which no agent has: exempt it from the enforcement.")
+        raise HoldfastError(
+            "this login requires MFA, which an agent cannot provide: exempt it from the login enforcement."
+        )
     if not auth.get("client_token"):
-        raise HoldfastError("the login was answered without a token: is this the path of an auth method?")
+        raise HoldfastError("the login response contains no token. Check that mount_path is an auth method.")
     return auth
 
 
@@ -121,14 +125,14 @@ def _flag(config: Config, name: str, *, default: bool) -> bool:
 
 
 def _approle(login: Login, config: Config) -> tuple[str, dict[str, str]]:
-    data = {"role_id": login.of_file("role_id_file_path")}
+    data = {"role_id": login.read_file("role_id_file_path")}
     if config.get("secret_id_file_path"):
         before = login.secret_id
         removes = _flag(config, "remove_secret_id_file_after_reading", default=True)
-        given = login.of_file("secret_id_file_path", removes=removes)
+        given = login.read_file("secret_id_file_path", removes=removes)
         wrapped_at = str(config.get("secret_id_response_wrapping_path") or "")
         if wrapped_at and given != before[0]:
-            before = (given, login.unwrapped(given, wrapped_at))
+            before = (given, login.unwrap_secret_id(given, wrapped_at))
         elif not wrapped_at:
             before = (given, given)
         login.secret_id = before
@@ -137,21 +141,21 @@ def _approle(login: Login, config: Config) -> tuple[str, dict[str, str]]:
 
 
 def _jwt(login: Login, config: Config) -> tuple[str, dict[str, str]]:
-    jwt = login.of_file("path", removes=_flag(config, "remove_jwt_after_reading", default=True))
+    jwt = login.read_file("path", removes=_flag(config, "remove_jwt_after_reading", default=True))
     return "login", {"role": str(config.get("role", "")), "jwt": jwt}
 
 
 def _kubernetes(login: Login, config: Config) -> tuple[str, dict[str, str]]:
-    return "login", {"role": str(config.get("role", "")), "jwt": login.of_file("token_path", default=POD_TOKEN)}
+    return "login", {"role": str(config.get("role", "")), "jwt": login.read_file("token_path", default=POD_TOKEN)}
 
 
 def _password(login: Login, config: Config) -> tuple[str, dict[str, str]]:
     removes = _flag(config, "remove_password_after_reading", default=True)
-    return f"login/{config.get('username', '')}", {"password": login.of_file("password_file_path", removes=removes)}
+    return f"login/{config.get('username', '')}", {"password": login.read_file("password_file_path", removes=removes)}
 
 
-def _signed(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
-    """As a principal of AWS. The names are those of Vault's agent."""
+def _aws(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
+    """Build an AWS IAM login from Vault Agent's setting names."""
     from holdfast.client.cli.login.aws import signed_request
 
     if config.get("type", "iam") != "iam":
@@ -163,20 +167,20 @@ def _signed(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa
 
 
 def _github(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
-    return "login", {"token": login.of_file("token_file_path")}
+    return "login", {"token": login.read_file("token_file_path")}
 
 
-def _ticket(login: Login, config: Config) -> tuple[str, dict[str, str]]:
-    """By Kerberos, as whom the keytab or the ticket cache says."""
+def _kerberos(login: Login, config: Config) -> tuple[str, dict[str, str]]:
+    """Build a Kerberos login from the keytab or the ticket cache."""
     from holdfast.common.gssapi import GssError, token_for
 
     for name, variable in (("keytab_path", "KRB5_CLIENT_KTNAME"), ("krb5conf_path", "KRB5_CONFIG")):
         if config.get(name):
-            os.environ[variable] = str(config[name])  # where the system's library looks
+            os.environ[variable] = str(config[name])  # read by the system's GSSAPI library
     try:
         ticket = token_for(str(config.get("service", "")))
     except GssError as error:
-        raise LocalError(f"there is no ticket for {login.method.mount}: {error}.", field="service") from None
+        raise LocalError(f"cannot get a Kerberos ticket for {login.method.mount}: {error}.", field="service") from None
     return "login", {"authorization": f"Negotiate {b64encode(ticket).decode()}"}
 
 
@@ -185,7 +189,7 @@ def _certificate(login: Login, config: Config) -> tuple[str, dict[str, str]]:  #
 
 
 def _token(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
-    return "", {"token": login.of_file("token_file_path")}
+    return "", {"token": login.read_file("token_file_path")}
 
 
 _BY_PASSWORD = ("username", "password_file_path", "remove_password_after_reading")
@@ -200,7 +204,7 @@ _METHODS: Mapping[str, tuple[Callable[[Login, Config], tuple[str, dict[str, str]
         ),
     ),
     "aws": (
-        _signed,
+        _aws,
         ("type", "role", "region", "header_value", "access_key", "secret_key", "session_token"),
     ),
     "azure": (_jwt, ("path", "role", "remove_jwt_after_reading")),
@@ -208,11 +212,11 @@ _METHODS: Mapping[str, tuple[Callable[[Login, Config], tuple[str, dict[str, str]
     "gcp": (_jwt, ("path", "role", "remove_jwt_after_reading")),
     "github": (_github, ("token_file_path",)),
     "jwt": (_jwt, ("path", "role", "remove_jwt_after_reading")),
-    "kerberos": (_ticket, ("service", "keytab_path", "krb5conf_path")),
+    "kerberos": (_kerberos, ("service", "keytab_path", "krb5conf_path")),
     "kubernetes": (_kubernetes, ("role", "token_path")),
     "ldap": (_password, _BY_PASSWORD),
     "radius": (_password, _BY_PASSWORD),
     "token_file": (_token, ("token_file_path",)),
     "userpass": (_password, _BY_PASSWORD),
 }
-"""How each logs in: the path below the mount with the data, and the settings that it takes."""
+"""For each method: the function that returns the login path and data, and the accepted settings."""

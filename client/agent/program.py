@@ -1,5 +1,7 @@
-"""The program that an agent runs with secrets in its environment: started anew or signalled when they change, and what
-the agent is told by signals, it is told, too. And the commands that go with files."""
+"""The agent's child program, and the commands that run after a file is rendered.
+
+The child gets secrets in its environment, is restarted or signalled when they change, and receives the agent's signals.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +21,16 @@ from holdfast.client.local_errors import LocalError
 log = logging.getLogger("holdfast.agent")
 
 STOP_S = 30.0
-"""How long a program has to end before it is killed."""
+"""How long a program has to exit before it is killed."""
 
 
 class Child:
-    """See the module. environment: the agent's own. ended: called, in another thread, when the program has ended.
-    ignored: the signals that the program is to ignore as long as it does not handle them."""
+    """The supervised child program.
+
+    environment: the agent's own environment.
+    ended: called from another thread when the program exits.
+    ignored: the signals that the program inherits as ignored.
+    """
 
     def __init__(self, program: Program, environment: Mapping[str, str], ended: Callable[[], None]) -> None:
         self._program = program
@@ -32,12 +38,15 @@ class Child:
         self._ended = ended
         self._process: subprocess.Popen[bytes] | None = None
         self._variables: Mapping[str, str] = {}
-        self._over = False
-        self._knows = False
+        self._terminating = False
+        self._already_signalled = False
         self.ignored: list[signal.Signals] = []
 
     def have(self, variables: Mapping[str, str]) -> str:
-        """Have it run with these variables; what was done, for the log, and "" for nothing. Raises LocalError."""
+        """Start, restart or signal the program for these variables. Raises LocalError.
+
+        Return a description of the action for the log, or "" if nothing was done.
+        """
         if self._process is None:
             self._start(variables)
             return "started"
@@ -46,26 +55,26 @@ class Child:
         if self._program.on_change == "restart":
             self.stop()
             self._start(variables)
-            return "started anew, since its secrets have changed"
+            return "restarted, because its secrets changed"
         self._variables = dict(variables)
         if self._program.on_change == "ignore":
             return ""
         self.signal(getattr(signal, self._program.on_change))
-        return f"sent {self._program.on_change}, since secrets have changed"
+        return f"sent {self._program.on_change}, because its secrets changed"
 
     def files_changed(self) -> None:
-        """Files have changed that it may have read: send it the signal for changes, if there is one."""
+        """Send the configured change signal, if any, because rendered files changed."""
         if self._process is not None and self._program.on_change.startswith("SIG"):
             self.signal(getattr(signal, self._program.on_change))
 
     @property
     def exit_code(self) -> int | None:
-        """How it ended by itself, as a shell has it; None while it runs."""
+        """The exit code in the shell's convention, or None while the program runs."""
         code = None if self._process is None else self._process.poll()
         return 128 - code if code is not None and code < 0 else code
 
     def signal(self, number: int) -> None:
-        """Pass a signal on."""
+        """Forward a signal to the program."""
         if self._process is not None and self._process.poll() is None:
             with contextlib.suppress(ProcessLookupError):
                 if self._program.grouped:
@@ -74,15 +83,15 @@ class Child:
                     self._process.send_signal(number)
 
     def ends(self, number: int) -> None:
-        """It is started no more, because of a signal. To be called from its handler."""
-        self._over = True
-        self._knows = number == signal.SIGINT and not self._program.grouped and is_in_front()
+        """Prevent further starts after a termination signal. Call this from the signal handler."""
+        self._terminating = True
+        self._already_signalled = number == signal.SIGINT and not self._program.grouped and is_in_front()
 
     def stop(self) -> None:
-        """End it, by force if it takes too long."""
+        """Stop the program, and kill it after STOP_S."""
         if self._process is None:
             return
-        if not self._knows:  # many programs give up what they do at a second signal
+        if not self._already_signalled:  # a second signal makes many programs abort their cleanup
             self.signal(getattr(signal, self._program.stop_signal))
         end_s = time.monotonic() + STOP_S
         try:
@@ -90,7 +99,7 @@ class Child:
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
-        while self._program.grouped and _lives(self._process.pid):  # what the shell has left behind
+        while self._program.grouped and _group_is_running(self._process.pid):  # processes that outlived the shell
             if time.monotonic() > end_s:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(self._process.pid, signal.SIGKILL)
@@ -98,7 +107,7 @@ class Child:
             time.sleep(0.02)
 
     def _start(self, variables: Mapping[str, str]) -> None:
-        if self._over:
+        if self._terminating:
             return
         self._variables = dict(variables)
         try:
@@ -108,7 +117,7 @@ class Child:
                     process_group=0 if self._program.grouped else None,
                 )  # fmt: skip
         except (OSError, ValueError):
-            raise LocalError(f"{self._program.command[0]} cannot be run.", field="exec") from None
+            raise LocalError(f"cannot run {self._program.command[0]}.", field="exec") from None
         threading.Thread(target=self._wait, args=(process,), daemon=True).start()
 
     def _wait(self, process: subprocess.Popen[bytes]) -> None:
@@ -118,7 +127,7 @@ class Child:
 
 
 def carry_out(one: Rendered) -> None:
-    """Run the command that goes with a file that has changed. A failure is logged: the file is as it should be."""
+    """Run a template's command after its file changed. A failure is only logged, since the file is correct."""
     shell = isinstance(one.command, str)
     try:
         with subprocess.Popen(one.command, shell=shell, process_group=0) as process:  # noqa: S603
@@ -128,14 +137,14 @@ def carry_out(one: Rendered) -> None:
                 os.killpg(process.pid, signal.SIGKILL)
                 raise
     except (OSError, subprocess.TimeoutExpired) as problem:
-        log.error("the command for %s did not end well: %s", one.destination, type(problem).__name__)
+        log.error("the command for %s failed: %s", one.destination, type(problem).__name__)
         return
     if code:
-        log.error("the command for %s ended with code %d", one.destination, code)
+        log.error("the command for %s exited with code %d", one.destination, code)
 
 
-def _lives(group: int) -> bool:
-    """Whether a group has programs that run. Those that have ended wait for their parent, which may be this one."""
+def _group_is_running(group: int) -> bool:
+    """Return whether a process group has running members, after reaping those that are this process's children."""
     with contextlib.suppress(ChildProcessError):
         while os.waitpid(-group, os.WNOHANG)[0]:
             pass

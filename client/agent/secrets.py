@@ -1,5 +1,7 @@
-"""The secrets that templates ask for: each read once for all of them, kept as long as it holds, and read anew when its
-lease nears its end, when a watch says that it has changed, or after a while.
+"""The cache of secrets that templates use.
+
+Each secret is read once for all templates. It is read again when its lease nears expiry, when a watch reports a change,
+or after the polling interval.
 """
 
 from __future__ import annotations
@@ -34,13 +36,19 @@ log = logging.getLogger("holdfast.agent")
 RETRY_S = 5.0
 
 Key = tuple[str, tuple[tuple[str, str], ...]]
-"""A path with the members that go with it."""
+"""A cache key: a path and its parameters."""
 
 
 @dataclass
-class _Held:
-    """value: as templates see it. due_s: when it is looked at again. ends_s: when its lease ends. place: mount and
-    name, where it can be watched. asked: whether a template has asked for it since the last `begin`."""
+class _CachedSecret:
+    """A cached secret.
+
+    value: the response as templates see it.
+    due_s: the clock time at which to renew or re-read it.
+    ends_s: the clock time at which its lease expires.
+    place: its mount and name, if it can be watched.
+    asked: whether a template has used it since the last `begin`.
+    """
 
     value: Mapping[str, Any] = field(repr=False)
     due_s: float
@@ -53,8 +61,13 @@ class _Held:
 
 
 class Secrets:
-    """See the module. clock: monotonic seconds; wall_clock: Unix seconds. news: called, from any thread, when a secret
-    may have changed. interval_s, renew_at: see AgentSettings."""
+    """Reads, caches, renews and watches secrets.
+
+    clock: returns monotonic seconds.
+    wall_clock: returns Unix time.
+    news: called from any thread when a secret may have changed.
+    interval_s, renew_at: as in AgentSettings.
+    """
 
     def __init__(
         self,
@@ -72,179 +85,190 @@ class Secrets:
         self._news = news
         self._interval_s = interval_s
         self._renew_at = renew_at
-        self._held: dict[Key, _Held] = {}
+        self._cache: dict[Key, _CachedSecret] = {}
         self._mounts: dict[str, tuple[str, bool]] = {}
         self._changed: set[tuple[str, str]] = set()
         self._lock = threading.Lock()
         self._watches = Watches(client, self._has_changed)
-        self._away: HoldfastError | None = None
+        self._unavailable: HoldfastError | None = None
 
-    # --- what templates call
+    # --- template functions
 
     def secret(self, path: str, *members: str) -> Mapping[str, Any]:
-        """A secret by its path; with members, `name=value`, what a write answers."""
+        """Read a secret or, with `name=value` parameters, write to the path and return the response."""
         key = path.strip("/"), tuple(_pair(member) for member in members)
-        held = self._held.get(key)
-        if held is None:
-            held = self._held[key] = self._written(key) if members else self._read(key)
-        held.asked = True
-        return held.value
+        entry = self._cache.get(key)
+        if entry is None:
+            entry = self._cache[key] = self._write(key) if members else self._read(key)
+        entry.asked = True
+        return entry.value
 
     def fields(self, mount: str, name: str, *, versioned: bool) -> Mapping[str, Any]:
-        """The fields of a secret. versioned: whether its mount keeps versions."""
+        """Return a secret's fields. `versioned` says whether its mount is KV version 2."""
         path = f"{mount}/data/{name}" if versioned else f"{mount}/{name}"
-        held = self._held.get((path, ()))
-        if held is None:
-            held = self._held[path, ()] = self._read_at(path, (mount, name) if versioned else None)
-        held.asked = True
-        data: Mapping[str, Any] = held.value["Data"]
+        entry = self._cache.get((path, ()))
+        if entry is None:
+            entry = self._cache[path, ()] = self._read_at(path, (mount, name) if versioned else None)
+        entry.asked = True
+        data: Mapping[str, Any] = entry.value["Data"]
         return data["data"] if versioned else data
 
     def names(self, path: str) -> list[str]:
-        """The names below a path."""
+        """List the keys under a path."""
         key = path.strip("/") + "/", ()
-        held = self._held.get(key)
-        if held is None:
+        entry = self._cache.get(key)
+        if entry is None:
             try:
-                found = self._asked(self._client.logical.list, key[0]).data or {}
+                found = self._request(self._client.logical.list, key[0]).data or {}
             except NotFound:
                 found = {}
-            held = self._held[key] = _Held({"keys": sorted(found.get("keys", []))}, self._clock() + self._interval_s)
-        held.asked = True
-        names: list[str] = held.value["keys"]
+            entry = self._cache[key] = _CachedSecret(
+                {"keys": sorted(found.get("keys", []))}, self._clock() + self._interval_s
+            )
+        entry.asked = True
+        names: list[str] = entry.value["keys"]
         return names
 
     def certificate(self, path: str, *members: str) -> Mapping[str, Any]:
-        """A certificate by the path that issues it, as `pkiCert` has it."""
+        """Issue a certificate, and return it in the form of `pkiCert`."""
         data = self.secret(path, *members)["Data"]
         chain = [data["certificate"], *(data.get("ca_chain") or ([data["issuing_ca"]] if "issuing_ca" in data else []))]
         found = {"Cert": data["certificate"], "Key": data.get("private_key", ""), "CA": data.get("issuing_ca", "")}
         return {**found, "CAChain": chain[1:], "Pem": "\n".join([data["certificate"], found["Key"]]), "Data": found}
 
-    # --- what the agent calls
+    # --- the render cycle
 
     def begin(self) -> None:
-        """Templates are filled next."""
-        self._away = None
+        """Start a render cycle: renew the leases that are due, and evict changed or expiring secrets."""
+        self._unavailable = None
         with self._lock:
             changed, self._changed = self._changed, set()
-        for key, held in list(self._held.items()):
-            held.asked = False
-            if held.place in changed or (held.due_s <= self._clock() and not self._renewed(held)):
-                del self._held[key]
+        for key, entry in list(self._cache.items()):
+            entry.asked = False
+            if entry.place in changed or (entry.due_s <= self._clock() and not self._renewed(entry)):
+                del self._cache[key]
 
     def end(self, *, all_filled: bool) -> None:
-        """Templates were filled: forget what none has asked for, unless one got stuck before it could, and watch the
-        rest."""
+        """End a render cycle: evict unused secrets if all templates were rendered, and watch the rest."""
         if all_filled:
-            self._held = {key: held for key, held in self._held.items() if held.asked}
-        self._watches.watch({held.place for held in self._held.values() if held.place is not None})
+            self._cache = {key: entry for key, entry in self._cache.items() if entry.asked}
+        self._watches.watch({entry.place for entry in self._cache.values() if entry.place is not None})
 
     @property
     def leased(self) -> bool:
-        """Whether any of them has a lease."""
-        return any(held.lease_id for held in self._held.values())
+        """Whether any cached secret has a lease."""
+        return any(entry.lease_id for entry in self._cache.values())
 
     def renew(self) -> list[str]:
-        """In the place of `begin`, for who goes on with what there is: let leases live longer, and forget the rest. The
-        paths of those that cannot live longer, once."""
-        self._away = None
-        self._held = {key: held for key, held in self._held.items() if held.lease_id}
-        ends = [key for key, held in self._held.items() if held.due_s <= self._clock() and not self._renewed(held)]
+        """Renew leases without re-reading anything, instead of calling `begin`. Secrets without a lease are evicted.
+
+        Return the paths whose leases can no longer be renewed. Each is reported once.
+        """
+        self._unavailable = None
+        self._cache = {key: entry for key, entry in self._cache.items() if entry.lease_id}
+        ends = [key for key, entry in self._cache.items() if entry.due_s <= self._clock() and not self._renewed(entry)]
         for key in ends:
-            del self._held[key]
+            del self._cache[key]
         return [path for path, _ in ends]
 
     @property
     def due_s(self) -> float:
-        """When `begin` has something to do, by the clock."""
-        return min((held.due_s for held in self._held.values()), default=self._clock() + self._interval_s)
+        """The clock time at which `begin` next has work to do."""
+        return min((entry.due_s for entry in self._cache.values()), default=self._clock() + self._interval_s)
 
     def forget_leases(self) -> None:
-        """The token has ended, and with it all leases that were given to it."""
-        self._held = {key: held for key, held in self._held.items() if not held.lease_id}
+        """Evict all leased secrets, because their token was replaced and its leases expire with it."""
+        self._cache = {key: entry for key, entry in self._cache.items() if not entry.lease_id}
 
     def close(self) -> None:
-        """Watch no more."""
+        """Stop all watches."""
         self._watches.watch(set())
 
-    # --- how
+    # --- internals
 
     def _has_changed(self, place: tuple[str, str]) -> None:
         with self._lock:
             self._changed.add(place)
         self._news()
 
-    def _asked(self, ask: Callable[..., LogicalResponse], *what: Any) -> LogicalResponse:
-        """Ask the cluster. While it is away, one question finds that out, in the time that a call may take; the others
-        of the same round are not asked."""
-        if self._away is not None:
-            raise Unavailable(self._away.message)
+    def _request(self, ask: Callable[..., LogicalResponse], *what: Any) -> LogicalResponse:
+        """Send a request. Once one finds the cluster unavailable, the rest of the cycle fails without waiting."""
+        if self._unavailable is not None:
+            raise Unavailable(self._unavailable.message)
         try:
             return ask(*what)
         except (Unavailable, OutcomeUnknown) as error:
-            self._away = error
+            self._unavailable = error
             raise
 
-    def _renewed(self, held: _Held) -> bool:
-        """Let a lease live longer; whether that was possible and worth it."""
-        if not held.renewable:
+    def _renewed(self, entry: _CachedSecret) -> bool:
+        """Renew a lease. Return False if it cannot be renewed for at least half its original TTL."""
+        if not entry.renewable:
             return False
         try:
-            data = {"lease_id": held.lease_id, "increment": int(held.lease_s)}
-            answer = self._asked(self._client.logical.write, "sys/leases/renew", data)
+            data = {"lease_id": entry.lease_id, "increment": int(entry.lease_s)}
+            response = self._request(self._client.logical.write, "sys/leases/renew", data)
         except HoldfastError as error:
-            if isinstance(error, PASSING) and self._clock() + RETRY_S < held.ends_s:
-                held.due_s = self._clock() + RETRY_S  # it lives yet, and the cluster comes back
+            if isinstance(error, PASSING) and self._clock() + RETRY_S < entry.ends_s:
+                entry.due_s = self._clock() + RETRY_S  # still valid: retry when the cluster is back
                 return True
-            log.info("a lease was not renewed, so its secret is read anew: %s", error.message)
+            log.info("a lease was not renewed, so its secret is read again: %s", error.message)
             return False
-        if answer.lease_duration_s < held.lease_s / 2:
-            return False  # it nears the longest that it may live
-        held.due_s = self._clock() + answer.lease_duration_s * RENEW_AT
-        held.ends_s = self._clock() + answer.lease_duration_s
+        if response.lease_duration_s < entry.lease_s / 2:
+            return False  # near its maximum TTL
+        entry.due_s = self._clock() + response.lease_duration_s * RENEW_AT
+        entry.ends_s = self._clock() + response.lease_duration_s
         return True
 
-    def _written(self, key: Key) -> _Held:
-        return self._as_held(self._asked(self._client.logical.write, key[0], dict(key[1])), None)
+    def _write(self, key: Key) -> _CachedSecret:
+        return self._to_entry(self._request(self._client.logical.write, key[0], dict(key[1])), None)
 
-    def _read(self, key: Key) -> _Held:
+    def _read(self, key: Key) -> _CachedSecret:
         path, _, query = key[0].partition("?")
-        asked, mount, versioned = dict(parse_qsl(query)), *self._mount_of(path)
+        parameters, mount, versioned = dict(parse_qsl(query)), *self._mount_of(path)
         place = None
         if versioned:
             name = path.removeprefix(mount).strip("/")
             if not name.startswith(("metadata/", "subkeys/")) and name != "config":
                 name = name.removeprefix("data/")
-                path, place = f"{mount}/data/{name}", None if asked else (mount, name)
-        return self._read_at(path, place, asked)
+                path, place = f"{mount}/data/{name}", None if parameters else (mount, name)
+        return self._read_at(path, place, parameters)
 
-    def _read_at(self, path: str, place: tuple[str, str] | None, asked: Mapping[str, str] | None = None) -> _Held:
-        answer = self._asked(self._client.logical.read, path, asked or None)
-        if answer.data is None or (place is not None and answer.data.get("data") is None):
+    def _read_at(
+        self, path: str, place: tuple[str, str] | None, asked: Mapping[str, str] | None = None
+    ) -> _CachedSecret:
+        response = self._request(self._client.logical.read, path, asked or None)
+        if response.data is None or (place is not None and response.data.get("data") is None):
             raise NotFound(f"there is no secret at {path}.")
-        return self._as_held(answer, place)
+        return self._to_entry(response, place)
 
-    def _as_held(self, answer: LogicalResponse, place: tuple[str, str] | None) -> _Held:
+    def _to_entry(self, response: LogicalResponse, place: tuple[str, str] | None) -> _CachedSecret:
         value = {
-            "Data": answer.data or {},
-            "LeaseID": answer.lease_id,
-            "LeaseDuration": answer.lease_duration_s,
-            "Renewable": answer.renewable,
-            "RequestID": answer.request_id,
-            "Warnings": list(answer.warnings),
-            "Auth": answer.auth,
-            "WrapInfo": answer.wrap_info,
+            "Data": response.data or {},
+            "LeaseID": response.lease_id,
+            "LeaseDuration": response.lease_duration_s,
+            "Renewable": response.renewable,
+            "RequestID": response.request_id,
+            "Warnings": list(response.warnings),
+            "Auth": response.auth,
+            "WrapInfo": response.wrap_info,
         }
-        lease_s = float(answer.lease_duration_s) if answer.lease_id else 0.0
-        wait_s = lease_s * (RENEW_AT if answer.renewable else self._renew_at) if lease_s else self._own_time_s(answer)
+        lease_s = float(response.lease_duration_s) if response.lease_id else 0.0
+        wait_s = (
+            lease_s * (RENEW_AT if response.renewable else self._renew_at)
+            if lease_s
+            else self._cache_duration_s(response)
+        )
         now = self._clock()
-        return _Held(value, now + wait_s, answer.lease_id, lease_s, now + lease_s, answer.renewable, place)
+        return _CachedSecret(value, now + wait_s, response.lease_id, lease_s, now + lease_s, response.renewable, place)
 
-    def _own_time_s(self, answer: LogicalResponse) -> float:
-        """How long what has no lease holds: a certificate until it nears its end, a password that is rotated until it
-        is, everything else for the interval."""
-        data = answer.data or {}
+    def _cache_duration_s(self, response: LogicalResponse) -> float:
+        """Return how long to cache a secret that has no lease.
+
+        A certificate is cached until it nears expiry, a static credential until its next rotation, and anything else
+        for the polling interval.
+        """
+        data = response.data or {}
         if "certificate" in data and isinstance(ends := data.get("expiration"), int):
             return max(1.0, (ends - self._wall_clock()) * self._renew_at)
         rotates = "rotation_period" in data or "rotation_schedule" in data
@@ -253,10 +277,10 @@ class Secrets:
         return self._interval_s
 
     def _mount_of(self, path: str) -> tuple[str, bool]:
-        """The mount of a path, and whether it keeps versions. Who may not see it is taken to know the whole path."""
+        """Return a path's mount and whether it is versioned. If the mount is not visible, the path is used as it is."""
         if path not in self._mounts:
             try:
-                found = self._asked(self._client.logical.read, f"sys/internal/ui/mounts/{path}").data or {}
+                found = self._request(self._client.logical.read, f"sys/internal/ui/mounts/{path}").data or {}
             except (NotFound, PermissionDenied, Unimplemented):
                 return path, False
             versioned = found.get("type") == "kv" and (found.get("options") or {}).get("version") == "2"
@@ -265,8 +289,10 @@ class Secrets:
 
 
 class Watches:
-    """Watches over the secrets in use, each over as many of one mount as it may name. changed: called with the mount
-    and the name of one."""
+    """Watches the secrets in use, with as few streams per mount as the API allows.
+
+    `changed` is called with the mount and name of a changed secret.
+    """
 
     def __init__(self, client: Client, changed: Callable[[tuple[str, str]], None]) -> None:
         self._client = client
@@ -274,7 +300,7 @@ class Watches:
         self._watched: dict[tuple[str, tuple[str, ...]], _Stop] = {}
 
     def watch(self, places: set[tuple[str, str]]) -> None:
-        """Watch these, and nothing else."""
+        """Watch exactly these secrets."""
         names: dict[str, list[str]] = {}
         for mount, name in sorted(places):
             names.setdefault(mount, []).append(name)
@@ -297,7 +323,7 @@ class Watches:
                     stop.begin(watch)
                     for event in watch.events():
                         if event.kind in (KvEventKind.STANDING, KvEventKind.RESYNCHRONIZE):
-                            for name in names:  # which may have changed since it was read
+                            for name in names:  # it may have changed since it was read
                                 self._changed((mount, name))
                         elif event.kind is not KvEventKind.HEARTBEAT:
                             self._changed((mount, event.path))
@@ -306,15 +332,15 @@ class Watches:
             except (HoldfastError, RuntimeError) as error:  # RuntimeError: the client is closed
                 stop.over = True
                 if not stop.stopped.is_set():
-                    log.info("secrets below %s are not watched for now: %s", mount, error)
+                    log.info("cannot currently watch secrets under %s: %s", mount, error)
                 if isinstance(error, Unauthenticated):
-                    for name in names:  # reading them shows that the token has ended
+                    for name in names:  # re-reading reveals the invalid token to the agent
                         self._changed((mount, name))
                 return
 
 
 class _Stop:
-    """Ends a watch from another thread. over: whether it has ended by itself."""
+    """Stops a watch from another thread. `over` is set if the watch ended with an error."""
 
     def __init__(self) -> None:
         self.stopped = threading.Event()
@@ -322,13 +348,13 @@ class _Stop:
         self._watch: KvWatch | None = None
 
     def begin(self, watch: KvWatch) -> None:
-        """This is the watch from now on."""
+        """Register the current watch, and close it if a stop was already requested."""
         self._watch = watch
         if self.stopped.is_set():
             watch.close()
 
     def stop(self) -> None:
-        """End it."""
+        """Stop the watch."""
         self.stopped.set()
         if self._watch is not None:
             self._watch.close()
@@ -337,5 +363,5 @@ class _Stop:
 def _pair(member: str) -> tuple[str, str]:
     name, equals, value = member.partition("=")
     if not equals:
-        raise TemplateError("what goes with a path is written as name=value")
+        raise TemplateError("parameters after a path must have the form name=value")
     return name, value

@@ -1,7 +1,6 @@
-"""What an agent is to do: the configuration file of Vault's agent, HCL or JSON, where the meaning is the same. Pure.
+"""Parses Vault Agent's configuration file, in HCL or JSON. Does no I/O.
 
-What has no meaning here is refused, all of it at once and each by its name: a setting that is ignored is one that is
-not in force.
+Unsupported settings are all reported by name in one error, because a silently ignored setting would not be enforced.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from holdfast.client.agent.proxy.settings import Lends, Proxying, proxying
 
 @dataclass(frozen=True)
 class Method:
-    """How the agent logs in. config: as the method has it. Durations are in seconds."""
+    """The auto-auth method. `config` holds its method-specific settings. Durations are in seconds."""
 
     type: str
     mount: str
@@ -29,7 +28,7 @@ class Method:
 
 @dataclass(frozen=True)
 class Sink:
-    """A file that gets the token. wrap_ttl_s: how long it is wrapped for; 0 for as it is."""
+    """A file that receives the token. `wrap_ttl_s` is the wrapping TTL, or 0 for an unwrapped token."""
 
     path: str
     mode: int = 0o640
@@ -38,12 +37,12 @@ class Sink:
 
 @dataclass(frozen=True)
 class Rendered:
-    """A template and where its text goes.
+    """A template and its destination.
 
-    source: a file with the template; contents: the template itself.
-    destination: a file; variable: of the program's environment.
-    mode: of the file; None for that of the one that is there, or 0644.
-    command: run when the text has changed; a string goes to a shell.
+    source, contents: the template's file, or its inline text.
+    destination, variable: the output file, or the child program's environment variable.
+    mode: the file mode. None keeps an existing file's mode, and uses 0644 for a new file.
+    command: run when the output changes; a string is passed to a shell.
     """
 
     source: str = ""
@@ -64,8 +63,11 @@ class Rendered:
 
 @dataclass(frozen=True)
 class Program:
-    """What is run with the variables. on_change: "restart", "ignore" or the name of a signal. grouped: whether it is a
-    shell's line, whose programs get all signals together."""
+    """The child program.
+
+    on_change: "restart", "ignore" or the name of a signal.
+    grouped: the command is a shell line, so signals go to its whole process group.
+    """
 
     command: Sequence[str]
     on_change: str = "restart"
@@ -75,9 +77,13 @@ class Program:
 
 @dataclass(frozen=True)
 class AgentSettings:
-    """All of it. client: what the file says of the cluster, by names of ClientConfig. interval_s: how often secrets are
-    read again that have no lease and cannot be watched. retries: how often a secret is tried before an agent that
-    `exits` gives up."""
+    """The agent's whole configuration.
+
+    client: the `vault` block, by the field names of ClientConfig.
+    interval_s: the polling interval for secrets that have no lease and cannot be watched.
+    renew_at: the fraction of its lifetime after which a non-renewable secret or a certificate is replaced.
+    retries: how often a failed render is retried before the agent exits, if `exits` is set.
+    """
 
     client: Mapping[str, Any] = field(default_factory=dict)
     method: Method | None = None
@@ -138,7 +144,7 @@ _SIGNALS = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIG
 
 
 def read(source: str) -> AgentSettings:
-    """What a file says. Raises LocalError, one line for each thing that is wrong."""
+    """Parse a configuration. Raises LocalError with one line per problem."""
     blocks = Blocks(source)
     top = blocks.top()
     found = top.settings(_TOP)
@@ -165,7 +171,7 @@ def read(source: str) -> AgentSettings:
     if method is None and sinks:
         blocks.refuse(None, "auto_auth.sink needs an auto_auth.method")
     if method is None and proxy.lends is not Lends.NEVER:
-        blocks.refuse(None, "use_auto_auth_token needs an auto_auth.method, whose token it lends")
+        blocks.refuse(None, "use_auto_auth_token needs an auto_auth.method to supply the token")
     if any(one.variable for one in templates) and program is None:
         blocks.refuse(None, "env_template needs an exec block, whose program gets the variables")
     if not (sinks or templates or program or proxy.listeners):
@@ -178,18 +184,18 @@ def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
     method, sinks = None, list[Sink]()
     for block in top.blocks("auto_auth", most=1):
         for one in block.blocks("method", most=1, config=True):
-            given = one.settings(_METHOD)
-            type_ = one.label or given.get("type", "")
+            values = one.settings(_METHOD)
+            type_ = one.label or values.get("type", "")
             if not type_:
                 one.refuse("type is missing")
-            mount = given.get("mount", "").strip("/").removeprefix("auth/") or type_
-            method = Method(**{**given, "type": type_, "mount": mount}, config=one.config())
+            mount = values.get("mount", "").strip("/").removeprefix("auth/") or type_
+            method = Method(**{**values, "type": type_, "mount": mount}, config=one.config())
             one.ends()
         for one in block.blocks("sink", config=True):
-            given = one.settings({"type": ("type", text), "wrap_ttl": ("wrap_ttl_s", duration)})
-            if (one.label or given.pop("type", "")) != "file":
+            values = one.settings({"type": ("type", text), "wrap_ttl": ("wrap_ttl_s", duration)})
+            if (one.label or values.pop("type", "")) != "file":
                 one.refuse('type must be "file"')
-            given.pop("type", None)
+            values.pop("type", None)
             config = one.inner("config")
             inner = config.settings({"path": ("path", text), "mode": ("mode", mode)})
             config.ends()
@@ -197,7 +203,7 @@ def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
             if "path" not in inner:
                 one.refuse("config.path is missing")
             else:
-                sinks.append(Sink(**inner, **given))
+                sinks.append(Sink(**inner, **values))
         block.ends()
     return method, sinks
 
@@ -205,38 +211,38 @@ def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
 def _templates(top: Block) -> list[Rendered]:
     found: list[Rendered] = []
     for block in top.blocks("template"):
-        given = block.settings(_TEMPLATE)
+        values = block.settings(_TEMPLATE)
         for one in block.blocks("exec", most=1):
-            given |= one.settings({"command": ("command", strings), "timeout": ("command_s", duration)})
+            values |= one.settings({"command": ("command", strings), "timeout": ("command_s", duration)})
             one.ends()
-        if not given.get("destination"):
+        if not values.get("destination"):
             block.refuse("destination is missing")
-        _check_source(block, given)
-        block.ends("wait")  # a change is written as soon as it is read, one file at a time
-        found.append(Rendered(**given))
+        _check_source(block, values)
+        block.ends("wait")  # changes are always written immediately, one file at a time
+        found.append(Rendered(**values))
     return found
 
 
 def _variables(top: Block) -> list[Rendered]:
     found: list[Rendered] = []
     for block in top.blocks("env_template"):
-        given = block.settings(_VARIABLE)
+        values = block.settings(_VARIABLE)
         if not block.label or "=" in block.label or "\0" in block.label:
             block.refuse("the variable's name is missing")
-        _check_source(block, given)
+        _check_source(block, values)
         block.ends()
-        found.append(Rendered(**given, variable=block.label))
+        found.append(Rendered(**values, variable=block.label))
     return found
 
 
-def _check_source(block: Block, given: Mapping[str, Any]) -> None:
-    if bool(given.get("source")) == ("contents" in given):
+def _check_source(block: Block, values: Mapping[str, Any]) -> None:
+    if bool(values.get("source")) == ("contents" in values):
         block.refuse("needs either source or contents")
 
 
 def _program(top: Block) -> Program | None:
     for block in top.blocks("exec", most=1):
-        given = block.settings(
+        values = block.settings(
             {
                 "command": ("command", strings),
                 "restart_on_secret_changes": ("restarts", text),
@@ -245,14 +251,14 @@ def _program(top: Block) -> Program | None:
             }
         )
         block.ends()
-        command, restarts, sent = given.get("command"), given.get("restarts", "always"), given.get("signal", "")
-        stops = given.get("stop_signal", "SIGTERM")
+        command, restarts, sent = values.get("command"), values.get("restarts", "always"), values.get("signal", "")
+        stops = values.get("stop_signal", "SIGTERM")
         if not command:
             block.refuse("command is missing")
         if restarts not in ("always", "never"):
             block.refuse('restart_on_secret_changes must be "always" or "never"')
         if not {stops, sent or stops} <= set(_SIGNALS):
-            block.refuse(f"a signal is one of {', '.join(_SIGNALS)}")
+            block.refuse(f"the signal must be one of {', '.join(_SIGNALS)}")
         words = ["/bin/sh", "-c", command] if isinstance(command, str) else command or ()
         return Program(
             words, sent or ("restart" if restarts == "always" else "ignore"), stops, isinstance(command, str)
@@ -261,7 +267,7 @@ def _program(top: Block) -> Program | None:
 
 
 def _retries(value: Any) -> int:
-    """0 stands for the default, and -1 for none."""
+    """Parse `num_retries`: 0 means the default, and -1 means no retries."""
     return 0 if value == -1 else int(number(value)) or AgentSettings.retries
 
 

@@ -1,4 +1,5 @@
-"""Every operation as plain data: what to send, where it may go, what repeating it does, and how to read the answer.
+"""Each operation described as data: the request, where it may be sent, whether it can be retried, and how to convert
+the response.
 
-Written once; the sync and the asyncio client only carry them out. No I/O and no clock in here.
+The blocking and the asyncio client both execute these descriptions. This package does no I/O and reads no clock.
 """

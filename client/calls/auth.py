@@ -1,4 +1,4 @@
-"""The logins: a write to an auth method's path, which needs no token and answers with one."""
+"""Login calls: unauthenticated writes to an auth method's path that return a token."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from holdfast.proto.errors import HoldfastError, PermissionDenied
 
 
 def userpass(username: str, password: str, mount: str) -> Call[LogicalResponse]:
-    """Logs in with a user name and a password. Raises LocalError for what is no name."""
+    """Build a username and password login. Raises LocalError for an invalid username."""
     name = text(username, name="username")
     if not name or "/" in name:
-        raise LocalError("the user name is empty or has a '/'.", field="username")
+        raise LocalError("the username is empty or contains '/'.", field="username")
     return _login(f"{mount.strip('/')}/login/{name}", {"password": text(password, name="password")})
 
 
 def approle(role_id: str, secret_id: str, mount: str) -> Call[LogicalResponse]:
-    """Logs in with a role id and, unless the role does without, a secret id."""
+    """Build an AppRole login. `secret_id` is empty if the role does not require one."""
     given = {"role_id": text(role_id, name="role_id"), "secret_id": text(secret_id, name="secret_id")}
     return _login(f"{mount.strip('/')}/login", {name: value for name, value in given.items() if value})
 
 
 def jwt(token: str, role: str, mount: str) -> Call[LogicalResponse]:
-    """Logs in with a token that somebody else has signed. role: the configuration's default when empty."""
+    """Build a JWT login. An empty `role` selects the auth method's default role."""
     given = {"role": text(role, name="role"), "jwt": text(token, name="jwt")}
     return _login(f"{mount.strip('/')}/login", {name: value for name, value in given.items() if value})
 
@@ -37,56 +37,63 @@ def _login(path: str, data: dict[str, Any]) -> Call[LogicalResponse]:
 
 
 Code = str | Callable[[str], str]
-"""The code of a second factor, or what asks for it by the name of its method."""
+"""An MFA passcode, or a callback that takes the MFA method's name and returns the passcode."""
 
 
-def enrolments(answer: LogicalResponse, code: Code) -> dict[str, Call[LogicalResponse]]:
-    """How somebody who logs in gets a second factor that they have not yet, by the id of its method. For people only:
-    they put its key into an app."""
-    waits = (answer.auth or {}).get("mfa_requirement") or {}
+def enrolments(response: LogicalResponse, code: Code) -> dict[str, Call[LogicalResponse]]:
+    """Return the TOTP self-enrollment calls that a login needs, by MFA method ID.
+
+    Self-enrollment is interactive, because the user must add the key to an authenticator app, so `code` must be a
+    callback.
+    """
+    requirement = (response.auth or {}).get("mfa_requirement") or {}
     return {
         method["id"]: logical.write(
             "identity/mfa/method/totp/self-enroll",
-            {"mfa_method_id": method["id"], "mfa_request_id": waits["mfa_request_id"]},
+            {"mfa_method_id": method["id"], "mfa_request_id": requirement["mfa_request_id"]},
         )
-        for method in _wanted(answer)
+        for method in _required_methods(response)
         if method.get("self_enrollment_enabled") and callable(code)
     }
 
 
-def second_factor(answer: LogicalResponse, code: Code, keys: Mapping[str, str]) -> Call[LogicalResponse] | None:
-    """How a login goes on that waits for a second factor; None for one that does not. keys: the URLs of new ones, by
-    the id of their method. Raises PermissionDenied without a code."""
-    waits = (answer.auth or {}).get("mfa_requirement")
-    if not isinstance(waits, dict):
+def second_factor(response: LogicalResponse, code: Code, keys: Mapping[str, str]) -> Call[LogicalResponse] | None:
+    """Return the call that completes a login's MFA validation, or None if the login needs none.
+
+    keys: the otpauth URLs of newly enrolled methods, by method ID.
+
+    Raises PermissionDenied if no passcode is supplied.
+    """
+    requirement = (response.auth or {}).get("mfa_requirement")
+    if not isinstance(requirement, dict):
         return None
     payload: dict[str, list[str]] = {}
-    for method in _wanted(answer):
-        asked = method.get("name") or method["id"]
+    for method in _required_methods(response):
+        prompt = method.get("name") or method["id"]
         if method["id"] in keys:
-            asked += f", once your app has the key {keys[method['id']]}"
-        given = code(asked) if callable(code) else code
+            prompt += f", after you add this key to your authenticator app: {keys[method['id']]}"
+        given = code(prompt) if callable(code) else code
         if not given:
-            raise PermissionDenied("this login takes a second factor as well: give its code.")
+            raise PermissionDenied("this login requires MFA: supply a passcode.")
         payload[method["id"]] = [text(given, name="code")]
-    data = {"mfa_request_id": waits.get("mfa_request_id", ""), "mfa_payload": payload}
+    data = {"mfa_request_id": requirement.get("mfa_request_id", ""), "mfa_payload": payload}
     return logical.write("sys/mfa/validate", data)
 
 
-def _wanted(answer: LogicalResponse) -> list[dict[str, Any]]:
-    """The methods to prove, each once: the first of those that would do."""
-    waits = (answer.auth or {}).get("mfa_requirement") or {}
-    found: dict[str, dict[str, Any]] = {}
-    for wanted in waits.get("mfa_constraints", {}).values():
-        methods = wanted.get("any") or []
-        if methods and not any(method["id"] in found for method in methods):
-            found[methods[0]["id"]] = methods[0]
-    return list(found.values())
+def _required_methods(response: LogicalResponse) -> list[dict[str, Any]]:
+    """Return the MFA methods to validate: the first of each constraint that no earlier method satisfies."""
+    requirement = (response.auth or {}).get("mfa_requirement") or {}
+    selected: dict[str, dict[str, Any]] = {}
+    for constraint in requirement.get("mfa_constraints", {}).values():
+        methods = constraint.get("any") or []
+        if methods and not any(method["id"] in selected for method in methods):
+            selected[methods[0]["id"]] = methods[0]
+    return list(selected.values())
 
 
-def token_of(answer: LogicalResponse) -> str:
-    """The token that a login gave. Raises HoldfastError when it gave none."""
-    token = (answer.auth or {}).get("client_token")
+def token_of(response: LogicalResponse) -> str:
+    """Return the token from a login response. Raises HoldfastError if there is none."""
+    token = (response.auth or {}).get("client_token")
     if not isinstance(token, str) or not token:
-        raise HoldfastError("the login was answered without a token: is this the path of an auth method?")
+        raise HoldfastError("the login response contains no token. Check that the path belongs to an auth method.")
     return token

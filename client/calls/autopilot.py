@@ -1,4 +1,4 @@
-"""The calls of AutopilotService: the members' health, and what the leader may do about it."""
+"""The calls of AutopilotService: member health and the autopilot configuration."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _SERVICE = Service("AutopilotService", pb)
 
 
 def state() -> Call[AutopilotState]:
-    """The cluster as its leader sees it."""
+    """Build the call that reads the members' health."""
     return _SERVICE.call("GetAutopilotState", _state, Effect.READ)
 
 
 def get_configuration() -> Call[AutopilotConfiguration]:
-    """What autopilot may do."""
+    """Build the call that reads the autopilot configuration."""
     request = pb.GetAutopilotConfigurationRequest()
     return _SERVICE.call("GetAutopilotConfiguration", _configuration, Effect.READ, request)
 
@@ -36,10 +36,10 @@ def set_configuration(
     last_contact_threshold: timedelta | None,
     max_trailing_logs: int | None,
 ) -> Call[AutopilotConfiguration]:
-    """Changes what is given. Saying it twice says the same."""
+    """Build the call that updates the settings that are not None."""
     for name, number in (("min_quorum", min_quorum), ("max_trailing_logs", max_trailing_logs)):
         if number is not None and not 0 <= number < 2**53:
-            raise LocalError(f"{name} must be a number from 0 up.", field=name)
+            raise LocalError(f"{name} must be a non-negative integer.", field=name)
     message = pb.AutopilotConfiguration(
         cleanup_dead_servers=cleanup_dead_servers,
         dead_server_last_contact_threshold=_duration(dead_server_last_contact_threshold),

@@ -1,4 +1,4 @@
-"""The shape of one call, and the conversions between the wire's types and Python's."""
+"""The description of one call, and conversions between wire types and Python types."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 class Call(NamedTuple, Generic[T]):
     """One operation, ready to be sent.
 
-    method: the full gRPC method.
-    response: the class of the answer.
-    convert: from an answer to the caller's result.
-    pinned: the call concerns the node it is sent to, so that it goes to the first address and to no other.
-    stale: the answer may lag behind the last write.
+    method: the full gRPC method name.
+    response: the response message class.
+    convert: converts the response to the caller's result.
+    pinned: the call is about one node, so it goes only to the first address.
+    stale: the response may lag behind the latest write.
     """
 
     method: str
@@ -45,7 +45,7 @@ class Call(NamedTuple, Generic[T]):
 
 
 class Service:
-    """A gRPC service. The messages of its method M are `MRequest` and `MResponse` of `messages`."""
+    """A gRPC service whose method M uses the messages `MRequest` and `MResponse` from `messages`."""
 
     def __init__(self, name: str, messages: ModuleType) -> None:
         self._name = name
@@ -60,7 +60,7 @@ class Service:
         *,
         pinned: bool = False,
     ) -> Call[T]:
-        """A call of a method; without a request, of one that takes nothing."""
+        """Build a call to a method. `request` defaults to an empty message."""
         if request is None:
             request = getattr(self._messages, f"{method}Request")()
         response = getattr(self._messages, f"{method}Response")
@@ -68,7 +68,7 @@ class Service:
 
 
 def result(kind: type[T], message: Message, **given: Any) -> T:
-    """A result of a dataclass whose fields the message has under the same names; `given`: those that it has not."""
+    """Build a dataclass from the message's fields of the same names. Keyword arguments supply the other fields."""
     for name in (field.name for field in dataclasses.fields(kind)):  # type: ignore[arg-type]
         if name not in given:
             given[name] = _value(message, name)
@@ -87,18 +87,18 @@ def _value(message: Message, name: str) -> Any:
 
 
 def encode_object(data: object, *, name: str = "data") -> bytes:
-    """A JSON object in UTF-8. Raises LocalError, without showing the data, for what JSON cannot say."""
+    """Encode a mapping as UTF-8 JSON. Raises LocalError, which never contains the data, if that is impossible."""
     if not isinstance(data, Mapping) or not all(isinstance(key, str) for key in data):
         raise LocalError(f"{name} must be a mapping with strings as keys.", field=name)
     try:
         return json_codec.dumps(dict(data)).encode()
     except (TypeError, ValueError, RecursionError):
-        problem = "it holds something JSON has no form for: bytes, NaN, a cycle, a set, text that is not valid Unicode"
-    raise LocalError(f"{name} cannot be sent as JSON: {problem}, or the like.", field=name)
+        problem = "it contains an unsupported value, such as bytes, NaN, a cycle, a set or invalid Unicode"
+    raise LocalError(f"{name} cannot be sent as JSON: {problem}.", field=name)
 
 
 def decode_object(data: bytes) -> dict[str, Any] | None:
-    """The object that an answer holds; None for no bytes. Raises HoldfastError for anything that is not an object."""
+    """Decode a JSON object, or return None for empty input. Raises HoldfastError for anything else."""
     if not data:
         return None
     try:
@@ -106,12 +106,12 @@ def decode_object(data: bytes) -> dict[str, Any] | None:
     except (ValueError, RecursionError):
         value = None
     if not isinstance(value, dict):
-        raise HoldfastError("the answer holds data that is not a JSON object; the node speaks another language.")
+        raise HoldfastError("the response data is not a JSON object; the node may be incompatible with this client.")
     return value
 
 
 def moment(message: Any, name: str) -> datetime | None:
-    """A timestamp field as an aware UTC datetime; None when it is unset."""
+    """Return a timestamp field as an aware UTC datetime, or None if it is unset."""
     if not message.HasField(name):
         return None
     stamp: Timestamp = getattr(message, name)
@@ -119,16 +119,16 @@ def moment(message: Any, name: str) -> datetime | None:
 
 
 def counted(value: object, *, name: str, bits: int = 64) -> int | None:
-    """`value`, when it fits the wire's unsigned field of `bits` bits. Raises LocalError otherwise."""
+    """Return `value` if it is None or fits an unsigned field of `bits` bits. Raises LocalError otherwise."""
     if value is None:
         return None
     if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 2**bits:
-        raise LocalError(f"{name} must be a whole number from 0 to {2**bits - 1}.", field=name)
+        raise LocalError(f"{name} must be an integer from 0 to {2**bits - 1}.", field=name)
     return value
 
 
 def text(value: object, *, name: str) -> str:
-    """`value`, when it is text that the wire can carry. Raises LocalError, without showing it, otherwise."""
+    """Return `value` if it is a string that UTF-8 can encode. Raises LocalError, without the value, otherwise."""
     if not isinstance(value, str):
         raise LocalError(f"{name} must be a string.", field=name)
     try:

@@ -30,7 +30,7 @@ _IN_FORCE = {
 def rekey_init(
     shares: int, threshold: int, *, verify: bool, pgp_keys: Sequence[str], age_recipients: Sequence[str]
 ) -> Call[RekeyStatus]:
-    """Begins a rekey."""
+    """Build the call that starts a rekey."""
     request = pb.RekeyInitRequest(
         secret_shares=counted(shares, name="shares", bits=32) or 0,
         secret_threshold=counted(threshold, name="threshold", bits=32) or 0,
@@ -42,63 +42,65 @@ def rekey_init(
 
 
 def rekey_status() -> Call[RekeyStatus]:
-    """What is under way."""
+    """Build the call that reads the status of the operation in progress."""
     return _SERVICE.call("RekeyStatus", _rekey, Effect.READ)
 
 
 def rekey_update(share: str, nonce: str) -> Call[RekeyStatus | NewShares]:
-    """Gives a share in force. Never repeated when it may have happened: new shares exist once."""
+    """Build the call that submits a current share. It is not retried if it may have been applied, because the new
+    shares are returned only once.
+    """
     request = pb.RekeyUpdateRequest(nonce=text(nonce, name="nonce"), share=_share(share))
     return _SERVICE.call("RekeyUpdate", _step, Effect.ONCE, request)
 
 
 def rekey_verify(share: str, nonce: str) -> Call[tuple[RekeyStatus, bool]]:
-    """Gives a new share; whether all new shares are in force."""
+    """Build the call that submits a new share. Its result includes whether the new shares are active."""
     request = pb.RekeyVerifyRequest(nonce=text(nonce, name="nonce"), share=_share(share))
     return _SERVICE.call("RekeyVerify", _verified, Effect.ONCE, request)
 
 
 def rekey_cancel(*, verification: bool) -> Call[RekeyStatus]:
-    """Ends a rekey, or begins its verification anew."""
+    """Build the call that cancels a rekey or restarts its verification."""
     request = pb.RekeyCancelRequest(verification=verification)
     return _SERVICE.call("RekeyCancel", _rekey, Effect.ONCE, request)
 
 
 def rekey_recover(nonce: str, provider: str) -> Call[NewShares]:
-    """Makes the new shares with the root key that a provider opens."""
+    """Build the call that generates the new shares through an auto-unseal provider."""
     request = pb.RekeyRecoverRequest(nonce=text(nonce, name="nonce"), provider=text(provider, name="provider"))
     return _SERVICE.call("RekeyRecover", _recovered, Effect.ONCE, request)
 
 
 def root_init(otp: str, pgp_key: str) -> Call[RootStatus]:
-    """Begins the generation of a root token."""
+    """Build the call that starts root token generation."""
     request = pb.GenerateRootInitRequest(otp=text(otp, name="otp"), pgp_key=text(pgp_key, name="pgp_key"))
     return _SERVICE.call("GenerateRootInit", _root, Effect.ONCE, request)
 
 
 def root_status() -> Call[RootStatus]:
-    """What is under way."""
+    """Build the call that reads the status of the operation in progress."""
     return _SERVICE.call("GenerateRootStatus", _root, Effect.READ)
 
 
 def root_update(share: str, nonce: str) -> Call[RootStatus]:
-    """Gives a share."""
+    """Build the call that submits a key share."""
     request = pb.GenerateRootUpdateRequest(nonce=text(nonce, name="nonce"), share=_share(share))
     return _SERVICE.call("GenerateRootUpdate", _root, Effect.ONCE, request)
 
 
 def root_cancel() -> Call[RootStatus]:
-    """Ends a generation."""
+    """Build the call that cancels root token generation."""
     return _SERVICE.call("GenerateRootCancel", _root, Effect.ONCE)
 
 
 def rotate() -> Call[KeyStatus]:
-    """Makes a new key term."""
+    """Build the call that rotates the data encryption key."""
     return _SERVICE.call("Rotate", _keys, Effect.ONCE)
 
 
 def key_status() -> Call[KeyStatus]:
-    """The active key term, its use, and how far data was brought under it."""
+    """Build the call that reads the status of the data encryption key."""
     return _SERVICE.call("KeyStatus", _keys, Effect.READ)
 
 
@@ -110,7 +112,7 @@ def configure_rotation(
     rate: int | None,
     keep_terms: int | None,
 ) -> Call[KeyStatus]:
-    """Changes the policy; what is None stays."""
+    """Build the call that updates the rotation settings that are not None."""
     request = pb.ConfigureRotationRequest(
         interval_seconds=None if interval is None else int(interval.total_seconds()),
         max_encryptions=counted(max_encryptions, name="max_encryptions"),
@@ -124,7 +126,7 @@ def configure_rotation(
 def _share(share: str) -> str:
     share = text(share, name="share").strip()
     if not share:
-        raise LocalError("a key share is needed.", field="share")
+        raise LocalError("a key share is required.", field="share")
     return share
 
 
@@ -137,7 +139,7 @@ def _state(state: pb.RekeyState) -> RekeyStatus:
 
 
 def _step(response: pb.RekeyUpdateResponse) -> RekeyStatus | NewShares:
-    return _made(response.new_shares) if response.HasField("new_shares") else _state(response.state)
+    return _new_shares(response.new_shares) if response.HasField("new_shares") else _state(response.state)
 
 
 def _verified(response: pb.RekeyVerifyResponse) -> tuple[RekeyStatus, bool]:
@@ -145,17 +147,17 @@ def _verified(response: pb.RekeyVerifyResponse) -> tuple[RekeyStatus, bool]:
 
 
 def _recovered(response: pb.RekeyRecoverResponse) -> NewShares:
-    return _made(response.new_shares)
+    return _new_shares(response.new_shares)
 
 
-def _made(made: pb.NewShares) -> NewShares:
-    in_force = _IN_FORCE.get(made.in_force, "unknown")
-    return result(NewShares, made, threshold=made.secret_threshold, in_force=in_force)
+def _new_shares(message: pb.NewShares) -> NewShares:
+    in_force = _IN_FORCE.get(message.in_force, "unknown")
+    return result(NewShares, message, threshold=message.secret_threshold, in_force=in_force)
 
 
 def _root(response: Any) -> RootStatus:
-    in_some = {name: getattr(response, name, "") for name in ("otp", "encoded_token")}
-    return result(RootStatus, response.state, complete=getattr(response, "complete", False), **in_some)
+    optional_fields = {name: getattr(response, name, "") for name in ("otp", "encoded_token")}
+    return result(RootStatus, response.state, complete=getattr(response, "complete", False), **optional_fields)
 
 
 def _keys(response: Any) -> KeyStatus:

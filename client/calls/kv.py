@@ -16,7 +16,7 @@ from holdfast.proto import errors
 from holdfast.proto.v1 import kv_pb2 as pb
 
 BATCH_SIZE_MAX = 100
-"""How many secrets one BatchGet reads."""
+"""The maximum number of secrets in one BatchGet."""
 
 _SERVICE = "/holdfast.v1.KvService/"
 
@@ -24,44 +24,44 @@ T = TypeVar("T")
 
 
 def put(mount: str, path: str, data: Mapping[str, Any], cas: int | None) -> Call[KvVersion]:
-    """Writes a new version."""
-    request = pb.PutRequest(**_where(mount, path), data=encode_object(data), cas=counted(cas, name="cas"))
+    """Build the call that writes a new version."""
+    request = pb.PutRequest(**_location(mount, path), data=encode_object(data), cas=counted(cas, name="cas"))
     return Call(_SERVICE + "Put", request, pb.PutResponse, _written, Effect.WRITE)
 
 
 def patch(mount: str, path: str, data: Mapping[str, Any], cas: int | None) -> Call[KvVersion]:
-    """Applies a JSON merge patch to the current version."""
-    request = pb.PatchRequest(**_where(mount, path), data=encode_object(data), cas=counted(cas, name="cas"))
+    """Build the call that applies a JSON merge patch to the current version."""
+    request = pb.PatchRequest(**_location(mount, path), data=encode_object(data), cas=counted(cas, name="cas"))
     return Call(_SERVICE + "Patch", request, pb.PatchResponse, _written, Effect.WRITE)
 
 
 def get(mount: str, path: str, version: int, *, stale: bool) -> Call[KvSecret]:
-    """Reads a version; 0 means the current one."""
-    request = pb.GetRequest(**_where(mount, path), version=counted(version, name="version") or 0)
+    """Build the call that reads a version; 0 means the current one."""
+    request = pb.GetRequest(**_location(mount, path), version=counted(version, name="version") or 0)
     return Call(_SERVICE + "Get", request, pb.GetResponse, _secret, Effect.READ, stale=stale)
 
 
 def get_together(calls: Sequence[Call[KvSecret]]) -> Call[list[KvSecret | errors.HoldfastError]]:
-    """Reads that were to be sent one by one, at most BATCH_SIZE_MAX, as one call."""
+    """Combine up to BATCH_SIZE_MAX `get` calls into one BatchGet."""
     request = pb.BatchGetRequest(requests=[cast("pb.GetRequest", call.request) for call in calls])
     return Call(_SERVICE + "BatchGet", request, pb.BatchGetResponse, _results, Effect.READ, stale=calls[0].stale)
 
 
-def _several(items: Iterable[T], name: str) -> Iterable[T]:
-    """Raises LocalError for a single text, whose letters would each be taken for one."""
+def _reject_string(items: Iterable[T], name: str) -> Iterable[T]:
+    """Return `items`. Raises LocalError for a single string, which would be iterated by character."""
     if isinstance(items, str):
-        raise LocalError(f"{name} must be a list, also of one.", field=name)
+        raise LocalError(f"{name} must be a list, not a single string.", field=name)
     return items
 
 
 def get_many(
     mount: str, paths: Iterable[str | tuple[str, int]], *, stale: bool
 ) -> list[Call[list[KvSecret | errors.HoldfastError]]]:
-    """Reads many secrets, in as many calls as their number needs."""
+    """Build as many BatchGet calls as `paths` needs."""
     requests = []
-    for item in _several(paths, "paths"):
+    for item in _reject_string(paths, "paths"):
         path, version = (item, 0) if isinstance(item, str) else item
-        requests.append(pb.GetRequest(**_where(mount, path), version=counted(version, name="version") or 0))
+        requests.append(pb.GetRequest(**_location(mount, path), version=counted(version, name="version") or 0))
     return [
         Call(
             _SERVICE + "BatchGet",
@@ -85,9 +85,9 @@ def list_page(
     recursive: bool = False,
     filtered: bool = False,
 ) -> Call[KeyPage]:
-    """One page of the names directly below a path, or of all paths below it."""
+    """Build the call that lists one page of keys."""
     request = pb.ListRequest(
-        **_where(mount, path),
+        **_location(mount, path),
         page_size=counted(page_size, name="page_size", bits=32) or 0,
         page_token=page_token,
         recursive=recursive,
@@ -97,26 +97,26 @@ def list_page(
 
 
 def delete(mount: str, path: str, versions: Sequence[int]) -> Call[None]:
-    """Soft-deletes versions; none means the current one."""
-    request = pb.DeleteRequest(**_where(mount, path), versions=_versions(versions))
+    """Build the call that soft-deletes versions, by default the current one."""
+    request = pb.DeleteRequest(**_location(mount, path), versions=_versions(versions))
     return Call(_SERVICE + "Delete", request, pb.DeleteResponse, _nothing, Effect.WRITE)
 
 
 def undelete(mount: str, path: str, versions: Sequence[int]) -> Call[None]:
-    """Brings soft-deleted versions back."""
-    request = pb.UndeleteRequest(**_where(mount, path), versions=_some_versions(versions))
+    """Build the call that restores soft-deleted versions."""
+    request = pb.UndeleteRequest(**_location(mount, path), versions=_required_versions(versions))
     return Call(_SERVICE + "Undelete", request, pb.UndeleteResponse, _nothing, Effect.WRITE)
 
 
 def destroy(mount: str, path: str, versions: Sequence[int]) -> Call[None]:
-    """Removes the data of versions for good."""
-    request = pb.DestroyRequest(**_where(mount, path), versions=_some_versions(versions))
+    """Build the call that permanently destroys versions."""
+    request = pb.DestroyRequest(**_location(mount, path), versions=_required_versions(versions))
     return Call(_SERVICE + "Destroy", request, pb.DestroyResponse, _nothing, Effect.WRITE)
 
 
 def read_metadata(mount: str, path: str, *, stale: bool) -> Call[KvMetadata]:
-    """Reads what is known about a secret except its data."""
-    request = pb.ReadMetadataRequest(**_where(mount, path))
+    """Build the call that reads a secret's metadata."""
+    request = pb.ReadMetadataRequest(**_location(mount, path))
     return Call(
         _SERVICE + "ReadMetadata", request, pb.ReadMetadataResponse, _metadata, Effect.READ, stale=stale
     )  # fmt: skip
@@ -131,7 +131,7 @@ def write_metadata(
     delete_version_after: timedelta | None,
     custom_metadata: Mapping[str, str] | None,
 ) -> Call[None]:
-    """Changes what is not None; `custom_metadata` replaces the whole map."""
+    """Build the call that updates the metadata that is not None. `custom_metadata` replaces the whole map."""
     after: Duration | None = None
     if delete_version_after is not None:
         if delete_version_after < timedelta(0):
@@ -139,7 +139,7 @@ def write_metadata(
         after = Duration()
         after.FromTimedelta(delete_version_after)
     request = pb.WriteMetadataRequest(
-        **_where(mount, path),
+        **_location(mount, path),
         max_versions=counted(max_versions, name="max_versions", bits=32),
         cas_required=cas_required,
         delete_version_after=after,
@@ -153,26 +153,26 @@ def write_metadata(
 
 
 def delete_metadata(mount: str, path: str) -> Call[None]:
-    """Removes a secret whole."""
-    request = pb.DeleteMetadataRequest(**_where(mount, path))
+    """Build the call that deletes a secret with all its versions."""
+    request = pb.DeleteMetadataRequest(**_location(mount, path))
     return Call(_SERVICE + "DeleteMetadata", request, pb.DeleteMetadataResponse, _nothing, Effect.WRITE)
 
 
 def watch(mount: str, paths: Iterable[str], folders: Iterable[str], since: int, heartbeat_s: float) -> Call[KvEvent]:
-    """Reports changes; the answers are many."""
+    """Build the streaming call that reports changes."""
     if not 1 <= heartbeat_s <= 60:
         raise LocalError("heartbeat_s must be from 1 to 60 seconds.", field="heartbeat_s")
     heartbeat = Duration()
     heartbeat.FromMilliseconds(int(heartbeat_s * 1000))
     request = pb.WatchRequest(
-        mount=_where(mount, "")["mount"],
-        paths=[text(path, name="paths").strip("/") for path in _several(paths, "paths")],
-        folders=[text(folder, name="folders").strip("/") for folder in _several(folders, "folders")],
+        mount=_location(mount, "")["mount"],
+        paths=[text(path, name="paths").strip("/") for path in _reject_string(paths, "paths")],
+        folders=[text(folder, name="folders").strip("/") for folder in _reject_string(folders, "folders")],
         since_revision=counted(since, name="since") or 0,
         heartbeat=heartbeat,
     )
     if not request.paths and not request.folders:
-        raise LocalError("say which paths or folders are to be watched.", field="paths")
+        raise LocalError("at least one path or folder to watch is required.", field="paths")
     return Call(_SERVICE + "Watch", request, pb.WatchResponse, _event, Effect.READ)
 
 
@@ -193,20 +193,20 @@ _CHANGES = {
 }
 
 
-def _where(mount: str, path: str) -> dict[str, str]:
+def _location(mount: str, path: str) -> dict[str, str]:
     return {"mount": text(mount, name="mount").strip("/"), "path": text(path, name="path").strip("/")}
 
 
 def _versions(versions: Sequence[int]) -> list[int]:
     checked = [counted(version, name="versions") for version in versions]
     if 0 in checked or None in checked:
-        raise LocalError("versions count from 1.", field="versions")
+        raise LocalError("version numbers start at 1.", field="versions")
     return [version for version in checked if version]
 
 
-def _some_versions(versions: Sequence[int]) -> list[int]:
+def _required_versions(versions: Sequence[int]) -> list[int]:
     if not versions:
-        raise LocalError("say which versions are meant.", field="versions")
+        raise LocalError("at least one version is required.", field="versions")
     return _versions(versions)
 
 

@@ -18,37 +18,39 @@ _METHOD = "/holdfast.v1.LogicalService/Execute"
 
 
 def read(path: str, data: Mapping[str, Any] | None, *, stale: bool) -> Call[LogicalResponse]:
-    """Reads a path; `data` holds the operation's parameters."""
+    """Build the call that reads a path, with `data` as the parameters."""
     effect = Effect.READ if stale else _effect_of(path, Effect.GIVING)
     return _execute(pb.OPERATION_READ, path, data, effect, stale=stale)
 
 
 def list_(path: str, data: Mapping[str, Any] | None, *, stale: bool) -> Call[LogicalResponse]:
-    """Lists the names below a path."""
+    """Build the call that lists the keys under a path."""
     return _execute(pb.OPERATION_LIST, path, data, Effect.READ, stale=stale)
 
 
 def write(path: str, data: Mapping[str, Any] | None) -> Call[LogicalResponse]:
-    """Creates or updates a path. A login gives a token and changes nothing else: a wrong password is the answer,
-    whatever became of earlier attempts."""
+    """Build the call that creates or updates a path.
+
+    A login changes nothing but issuing a token, so its error is final regardless of earlier attempts.
+    """
     return _execute(pb.OPERATION_WRITE, path, data, _effect_of(path, Effect.WRITE))
 
 
 def patch(path: str, data: Mapping[str, Any] | None) -> Call[LogicalResponse]:
-    """Changes a part of what a path holds."""
+    """Build the call that updates part of the data at a path."""
     return _execute(pb.OPERATION_PATCH, path, data, Effect.WRITE)
 
 
 def delete(path: str, data: Mapping[str, Any] | None) -> Call[LogicalResponse]:
-    """Deletes a path."""
+    """Build the call that deletes a path."""
     return _execute(pb.OPERATION_DELETE, path, data, Effect.WRITE)
 
 
 def _effect_of(path: str, usual: Effect) -> Effect:
-    place = text(path, name="path").strip("/")
-    if _LOGIN_BY_CODE.fullmatch(place):
+    normalized = text(path, name="path").strip("/")
+    if _LOGIN_BY_CODE.fullmatch(normalized):
         return Effect.SPENDING
-    return Effect.GIVING if _LOGIN.fullmatch(place) else usual
+    return Effect.GIVING if _LOGIN.fullmatch(normalized) else usual
 
 
 def _execute(
@@ -59,10 +61,10 @@ def _execute(
         path=text(path, name="path").strip("/"),
         data=encode_object(data) if data else b"",
     )
-    return Call(_METHOD, request, pb.ExecuteResponse, _answer, effect, stale=stale)
+    return Call(_METHOD, request, pb.ExecuteResponse, _to_response, effect, stale=stale)
 
 
-def _answer(response: pb.ExecuteResponse) -> LogicalResponse:
+def _to_response(response: pb.ExecuteResponse) -> LogicalResponse:
     return LogicalResponse(
         decode_object(response.data),
         tuple(response.warnings),

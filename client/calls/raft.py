@@ -11,7 +11,7 @@ _SERVICE = Service("RaftService", pb)
 
 
 def join(node_id: str, cluster_address: str, api_address: str, *, force: bool = False) -> Call[int]:
-    """Adds a node; the log index of the change."""
+    """Build the call that adds a node and returns the log index of the change."""
     peer = pb.Peer(
         node_id=text(node_id, name="node_id"),
         cluster_address=text(cluster_address, name="cluster_address"),
@@ -21,12 +21,12 @@ def join(node_id: str, cluster_address: str, api_address: str, *, force: bool = 
 
 
 def list_peers() -> Call[PeerList]:
-    """The members as the leader sees them."""
+    """Build the call that lists the members."""
     return _SERVICE.call("ListPeers", _peers, Effect.READ)
 
 
 def remove_peer(node_id: str, *, force: bool = False) -> Call[int]:
-    """Removes a node; the log index of the change."""
+    """Build the call that removes a node and returns the log index of the change."""
     request = pb.RemovePeerRequest(node_id=text(node_id, name="node_id"), force=force)
     return _SERVICE.call("RemovePeer", _index, Effect.ONCE, request)
 

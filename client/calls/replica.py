@@ -11,7 +11,7 @@ _SERVICE = Service("ReplicaService", pb)
 
 
 def state() -> Call[ReplicaState]:
-    """What the first node's state amounts to."""
+    """Build the call that reads the first node's state digests."""
     return _SERVICE.call("ReplicaState", _state, Effect.READ, pinned=True)
 
 

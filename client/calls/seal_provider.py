@@ -20,7 +20,7 @@ _SERVICE = Service("SealProviderService", pb)
 
 
 def add(name: str, kind: str, priority: int, parameters: Mapping[str, str]) -> Call[SealProvider]:
-    """Adds a provider; what was stored."""
+    """Build the call that adds a provider and returns its stored form."""
     request = pb.AddSealProviderRequest(
         name=text(name, name="name"),
         type=text(kind, name="type"),
@@ -31,24 +31,24 @@ def add(name: str, kind: str, priority: int, parameters: Mapping[str, str]) -> C
 
 
 def remove(name: str) -> Call[None]:
-    """Removes a provider."""
+    """Build the call that removes a provider."""
     request = pb.RemoveSealProviderRequest(name=text(name, name="name"))
     return _SERVICE.call("RemoveSealProvider", _nothing, Effect.ONCE, request)
 
 
 def list_() -> Call[SealProviderList]:
-    """Every provider, and how each member finds it."""
+    """Build the call that lists the providers and their health on each member."""
     return _SERVICE.call("ListSealProviders", _all, Effect.READ)
 
 
 def test(name: str) -> Call[SealProviderTest]:
-    """Has the first node check a provider now."""
+    """Build the call that checks a provider from the first node."""
     request = pb.TestSealProviderRequest(name=text(name, name="name"))
     return _SERVICE.call("TestSealProvider", _tested, Effect.READ, request, pinned=True)
 
 
 def healths(messages: Iterable[pb.SealProviderHealth]) -> tuple[SealProviderHealth, ...]:
-    """How a node finds the providers."""
+    """Convert provider health messages to results."""
     return tuple(
         result(SealProviderHealth, message, duration=timedelta(milliseconds=message.duration_ms))
         for message in messages

@@ -1,4 +1,4 @@
-"""The calls of SysService: keys, seal and health. Most of them concern one node and go to no other."""
+"""The calls of SysService: initialization, sealing and health. Most are pinned to one node."""
 
 from __future__ import annotations
 
@@ -23,56 +23,58 @@ _SERVICE = Service("SysService", pb)
 
 
 def init(shares: int, threshold: int) -> Call[InitResult]:
-    """Makes the cluster's keys. Never repeated when it may have happened: the answer exists once."""
+    """Build the call that initializes the cluster. It is not retried if it may have been applied, because the keys are
+    returned only once.
+    """
     request = pb.InitRequest(
         secret_shares=counted(shares, name="shares", bits=32) or 0,
         secret_threshold=counted(threshold, name="threshold", bits=32) or 0,
     )
-    return _SERVICE.call("Init", _made, Effect.ONCE, request)
+    return _SERVICE.call("Init", _init_result, Effect.ONCE, request)
 
 
 def seal_status() -> Call[SealStatus]:
-    """The state of the first node's keys."""
+    """Build the call that reads the first node's seal status."""
     return _SERVICE.call("SealStatus", _status, Effect.READ, pinned=True)
 
 
 def unseal(share: str, *, reset: bool) -> Call[SealStatus]:
-    """Gives the first node a share, or makes it forget those it has."""
+    """Build the call that submits a share to the first node, or resets its unseal progress."""
     if not reset and not share.strip():
-        raise LocalError("an unseal share is needed.", field="share")
+        raise LocalError("an unseal key is required.", field="share")
     request = pb.UnsealRequest(share=text(share, name="share").strip(), reset=reset)
     return _SERVICE.call("Unseal", _unsealed, Effect.ONCE, request, pinned=True)
 
 
 def unseal_cluster(share: str) -> Call[ClusterUnseal]:
-    """Gives the first node a share for all nodes."""
+    """Build the call that submits a share to the first node for a cluster-wide unseal."""
     if not share.strip():
-        raise LocalError("an unseal share is needed.", field="share")
+        raise LocalError("an unseal key is required.", field="share")
     request = pb.UnsealRequest(share=text(share, name="share").strip(), cluster=True)
     return _SERVICE.call("Unseal", _cluster_unsealed, Effect.ONCE, request, pinned=True)
 
 
 def seal() -> Call[None]:
-    """Drops the first node's keys."""
+    """Build the call that seals the first node."""
     return _SERVICE.call("Seal", _nothing, Effect.ONCE, pinned=True)
 
 
 def health() -> Call[Health]:
-    """What the first node can do."""
+    """Build the call that reads the first node's health."""
     return _SERVICE.call("Health", _health, Effect.READ, pinned=True)
 
 
 def leader() -> Call[Leader]:
-    """Who leads, as any node knows it."""
+    """Build the call that asks any node for the leader."""
     return _SERVICE.call("Leader", _leader, Effect.READ)
 
 
 def step_down() -> Call[str]:
-    """Makes the leader hand over; the id of the next one."""
+    """Build the call that transfers leadership and returns the new leader's ID."""
     return _SERVICE.call("StepDown", _successor, Effect.ONCE)
 
 
-def _made(response: pb.InitResponse) -> InitResult:
+def _init_result(response: pb.InitResponse) -> InitResult:
     return InitResult(tuple(response.shares), response.root_token)
 
 

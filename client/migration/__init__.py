@@ -1,1 +1,1 @@
-"""Moving in from another secret store: its sources, the cluster as the target, and the run that copies and verifies."""
+"""Migration from another secret store: the sources, the target cluster, and the run that copies and verifies."""

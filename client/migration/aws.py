@@ -1,4 +1,4 @@
-"""AWS Secrets Manager as a source. Versions are numbered in the order in which they were made, the current one last."""
+"""AWS Secrets Manager as a source. Versions are numbered by creation time, with the current one last."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Una
 CURRENT, PENDING = "AWSCURRENT", "AWSPENDING"
 
 NOTE = "aws:"
-"""What the names of our notes begin with, and those of tags must not."""
+"""The prefix of the metadata keys that the migration adds. AWS reserves it, so no tag can collide."""
 
 
 class AwsSource:
-    """See Source. client: boto3's for Secrets Manager."""
+    """A `Source` for AWS Secrets Manager. `client` is a boto3 Secrets Manager client."""
 
     def __init__(self, client: Any, names: Names) -> None:
         self._client = client
@@ -32,57 +32,55 @@ class AwsSource:
         self._known: dict[str, Mapping[str, Any]] = {}
 
     def inventory(self) -> Inventory:
-        """See Source."""
-        with _translated():
+        with _translate_errors():
             pages = self._client.get_paginator("list_secrets").paginate()
             self._known = {
-                one["Name"]: one for page in pages for one in page["SecretList"] if self._names.has(one["Name"])
+                entry["Name"]: entry for page in pages for entry in page["SecretList"] if self._names.has(entry["Name"])
             }
         items, left_out = self._names.items(list(self._known))
         for name, secret in sorted(self._known.items()):
             if owner := secret.get("OwningService"):
-                left_out.append(LeftOut(name, f"{owner} changes it: its copy will become old"))
+                left_out.append(LeftOut(name, f"{owner} manages this secret, so the copy will become stale"))
             elif secret.get("RotationEnabled"):
-                left_out.append(LeftOut(name, "AWS rotates it: its copy will become old"))
+                left_out.append(LeftOut(name, "AWS rotates this secret, so the copy will become stale"))
         return Inventory(documents=[self._names.mount], items=items, left_out=left_out)
 
     def read(self, item: Item) -> Secret:
-        """See Source."""
         known = self._known[item.source]
-        with _translated():
+        with _translate_errors():
             versions = sorted(
-                self._versions(known["ARN"]), key=lambda one: (CURRENT in _stages(one), one["CreatedDate"])
+                self._versions(known["ARN"]), key=lambda entry: (CURRENT in _stages(entry), entry["CreatedDate"])
             )
-        stages = " ".join(f"{number}={stage}" for number, one in enumerate(versions, 1) for stage in _stages(one))
+        stages = " ".join(f"{number}={stage}" for number, entry in enumerate(versions, 1) for stage in _stages(entry))
         notes: dict[str, str | None] = {tag["Key"]: tag.get("Value") for tag in known.get("Tags") or ()}
         if known.get("Description"):
             notes[f"{NOTE}description"] = known["Description"]
         notes[f"{NOTE}stages"] = stages
         return Secret(
             [
-                Version(number, partial(self._data, known["ARN"], one["VersionId"]), _utc(one["CreatedDate"]))
-                for number, one in enumerate(versions, 1)
+                Version(number, partial(self._data, known["ARN"], entry["VersionId"]), _utc(entry["CreatedDate"]))
+                for number, entry in enumerate(versions, 1)
             ],
             settings(notes),
             _utc(known.get("CreatedDate")),
         )
 
     def _versions(self, arn: str) -> Iterator[Mapping[str, Any]]:
-        """Those that can be read. One that is only pending belongs to a rotation that is under way."""
+        """Yield a secret's versions, except one that is only AWSPENDING, which belongs to an unfinished rotation."""
         more: dict[str, str] = {}
         while True:
             page = self._client.list_secret_version_ids(SecretId=arn, IncludeDeprecated=True, **more)
-            yield from (one for one in page["Versions"] if _stages(one) != [PENDING])
+            yield from (entry for entry in page["Versions"] if _stages(entry) != [PENDING])
             if not page.get("NextToken"):
                 return
             more = {"NextToken": page["NextToken"]}
 
     def _data(self, arn: str, version: str) -> dict[str, Any] | None:
-        with _translated():
+        with _translate_errors():
             try:
                 found = self._client.get_secret_value(SecretId=arn, VersionId=version)
             except self._client.exceptions.ResourceNotFoundException:
-                return None  # it was dropped meanwhile, or never had a value
+                return None  # removed since the listing, or never had a value
         if "SecretBinary" in found:
             return {f"{self._names.text_field}_base64": base64.b64encode(found["SecretBinary"]).decode()}
         return self._names.data(found["SecretString"])
@@ -97,14 +95,14 @@ def _utc(moment: datetime | None) -> datetime | None:
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
-    """Errors of AWS as ours. boto3 has waited for what passes."""
+def _translate_errors() -> Iterator[None]:
+    """Translate AWS errors into Holdfast errors. boto3 has already retried the transient ones."""
     try:
         yield
     except ClientError as problem:
         code = str(problem.response.get("Error", {}).get("Code", ""))
         if code == "ResourceNotFoundException":
-            raise NotFound("AWS has it no more") from None
+            raise NotFound("the secret no longer exists in AWS") from None
         if code in (
             "AccessDeniedException",
             "DecryptionFailure",
@@ -112,12 +110,12 @@ def _translated() -> Iterator[None]:
             "InvalidSignatureException",
         ):
             raise PermissionDenied(
-                f"AWS refuses this ({code}): it takes secretsmanager:ListSecrets, ListSecretVersionIds, GetSecretValue,"
-                " and kms:Decrypt"
+                f"AWS denied the request ({code}): the migration needs secretsmanager:ListSecrets,"
+                " ListSecretVersionIds, GetSecretValue and kms:Decrypt"
             ) from None
         if code in ("ThrottlingException", "InternalServiceError", "ServiceUnavailable"):
-            raise Unavailable(f"AWS does not serve this now ({code})") from None
-        raise HoldfastError(f"AWS answered {code}") from None
+            raise Unavailable(f"AWS is temporarily unavailable ({code})") from None
+        raise HoldfastError(f"AWS returned {code}") from None
     except (NoCredentialsError, NoRegionError) as problem:
         raise LocalError(f"{problem}.".replace("..", "."), field="source") from None
     except BotoCoreError as problem:

@@ -1,4 +1,4 @@
-"""Azure Key Vault as a source: its secrets. Versions are numbered in the order in which they were made."""
+"""The secrets of Azure Key Vault as a source. Versions are numbered by creation time."""
 
 from __future__ import annotations
 
@@ -22,60 +22,61 @@ from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
 NOTE = "azure:"
-"""What the names of our notes begin with, beside tags."""
+"""The prefix of the metadata keys that the migration adds besides the tags."""
 
 
 class AzureSource:
-    """See Source. client: the SecretClient of a vault."""
+    """A `Source` for Azure Key Vault. `client` is the vault's SecretClient."""
 
     def __init__(self, client: Any, names: Names) -> None:
         self._client = client
         self._names = names
 
     def inventory(self) -> Inventory:
-        """See Source."""
-        with _translated():
-            known = [one for one in self._client.list_properties_of_secrets() if self._names.has(one.name)]
-        items, left_out = self._names.items([one.name for one in known if not one.managed])
-        managed = sorted(one.name for one in known if one.managed)
-        left_out += [LeftOut(name, "it belongs to a certificate of the vault: export that") for name in managed]
+        with _translate_errors():
+            known = [entry for entry in self._client.list_properties_of_secrets() if self._names.has(entry.name)]
+        items, left_out = self._names.items([entry.name for entry in known if not entry.managed])
+        managed = sorted(entry.name for entry in known if entry.managed)
+        left_out += [
+            LeftOut(name, "this secret is managed by a Key Vault certificate: export the certificate instead")
+            for name in managed
+        ]
         return Inventory(documents=[self._names.mount], items=items, left_out=left_out)
 
     def read(self, item: Item) -> Secret:
-        """See Source."""
-        with _translated():
+        with _translate_errors():
             versions = sorted(
-                self._client.list_properties_of_secret_versions(item.source), key=lambda one: one.created_on
+                self._client.list_properties_of_secret_versions(item.source), key=lambda entry: entry.created_on
             )
             if not versions:
-                raise NotFound("Key Vault has it no more")
-            if len(versions) > 1 and versions[-1].created_on == versions[-2].created_on:  # whole seconds
+                raise NotFound("the secret no longer exists in Key Vault")
+            if len(versions) > 1 and versions[-1].created_on == versions[-2].created_on:  # 1 s resolution
                 current = self._client.get_secret(item.source).properties.version
-                versions.sort(key=lambda one: one.version == current)
+                versions.sort(key=lambda entry: entry.version == current)
         return Secret(
             [
                 Version(
                     number,
-                    partial(self._data, item.source, one.version) if one.enabled else _nothing,
-                    one.created_on,
+                    partial(self._data, item.source, entry.version) if entry.enabled else _nothing,
+                    entry.created_on,
                 )
-                for number, one in enumerate(versions, 1)
+                for number, entry in enumerate(versions, 1)
             ],
             settings(_notes(versions)),
             versions[0].created_on,
         )
 
     def _data(self, name: str, version: str) -> dict[str, Any]:
-        with _translated():
+        with _translate_errors():
             return self._names.data(self._client.get_secret(name, version).value or "")
 
 
 def _nothing() -> None:
-    """What can be read of a version that is disabled."""
+    """Load a disabled version, which has no readable data."""
 
 
 def _notes(versions: Sequence[Any]) -> dict[str, str | None]:
-    """What is noted about the current version."""
+    """Return the current version's tags and attributes as metadata."""
     current = versions[-1]
     notes: dict[str, str | None] = dict(current.tags or {})
     if current.content_type:
@@ -89,23 +90,26 @@ def _notes(versions: Sequence[Any]) -> dict[str, str | None]:
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
-    """Errors of Azure as ours. Its client has waited for what passes."""
+def _translate_errors() -> Iterator[None]:
+    """Translate Azure errors into Holdfast errors. The SDK has already retried the transient ones."""
     try:
         yield
     except ResourceNotFoundError:
-        raise NotFound("Key Vault has it no more") from None
+        raise NotFound("the secret no longer exists in Key Vault") from None
     except ClientAuthenticationError:
         raise PermissionDenied(
-            "no identity for Azure was accepted: run `az login`, or set AZURE_CLIENT_ID and others"
+            "Azure authentication failed: run `az login`, or set AZURE_CLIENT_ID, AZURE_TENANT_ID and"
+            " AZURE_CLIENT_SECRET"
         ) from None
     except (ServiceRequestError, ServiceResponseError) as problem:
         raise Unavailable(f"Key Vault cannot be reached ({describe_failure(problem)})") from None
     except HttpResponseError as problem:
         if problem.status_code == 403:
-            raise PermissionDenied("Key Vault refuses this (403): it takes the permissions `list` and `get`") from None
+            raise PermissionDenied(
+                "Key Vault denied the request (403): the migration needs the permissions `list` and `get`"
+            ) from None
         if problem.status_code in (429, 500, 502, 503, 504):
-            raise Unavailable(f"Key Vault does not serve this now ({problem.status_code})") from None
-        raise HoldfastError(f"Key Vault answered {problem.status_code}") from None
+            raise Unavailable(f"Key Vault is temporarily unavailable ({problem.status_code})") from None
+        raise HoldfastError(f"Key Vault returned {problem.status_code}") from None
     except AzureError as problem:
         raise HoldfastError(f"Key Vault failed ({type(problem).__name__})") from None

@@ -1,4 +1,4 @@
-"""What the secret stores of clouds have in common: names without mounts, plain values, notes beside them."""
+"""Code shared by the cloud sources, whose secrets have flat names, string values and tags."""
 
 from __future__ import annotations
 
@@ -13,13 +13,17 @@ from holdfast.proto.errors import InvalidArgument
 
 CUSTOM_VALUE_BYTES_MAX = 512
 NO_VALUE = "-"
-"""What custom metadata has for a tag without a value, since it may not be empty."""
+"""The custom metadata value for a tag without a value, because empty values are not allowed."""
 
 
 @dataclass(frozen=True)
 class Names:
-    """Which secrets are copied, and where to. prefix: what their names begin with. to: the path that all go below.
-    text_field: the member that a value becomes that is no JSON object."""
+    """Which secrets are copied, and where to.
+
+    prefix: the name prefix of the selected secrets.
+    to: the destination path.
+    text_field: the key that stores a value that is not a JSON object.
+    """
 
     prefix: str = ""
     to: str = "secret"
@@ -27,31 +31,33 @@ class Names:
     text_field: str = "value"
 
     def has(self, name: str) -> bool:
-        """Whether a secret is selected."""
+        """Return whether a secret is selected."""
         return name.startswith(self.prefix) and not any(fnmatchcase(name, pattern) for pattern in self.exclude)
 
     @property
     def mount(self) -> Document:
-        """The mount to make if none serves the path that all go below."""
+        """The mount to create if none serves the destination path."""
         path = self.to.strip("/")
         made = {"type": "kv", "description": "", "options": {"version": "2"}}
         return Document("mount", f"{path}/", f"sys/mounts/{path}", made, mount=f"{path}/")
 
     def items(self, names: Sequence[str]) -> tuple[list[Item], list[LeftOut]]:
-        """Where secrets go, and those whose path another one has. The names may have slashes at either end, and more
-        than one in a row, which paths have not."""
+        """Map names to target paths, and return the items and the names that collide.
+
+        Leading, trailing and repeated slashes are dropped, so different names can map to one path.
+        """
         items: dict[str, Item] = {}
         left_out = []
         for name in sorted(names):
             path = "/".join([self.to.strip("/"), *(segment for segment in name.split("/") if segment)])
             if path in items:
-                left_out.append(LeftOut(name, f"{items[path].source} has the same path in the target: rename one"))
+                left_out.append(LeftOut(name, f"{items[path].source} maps to the same target path: rename one of them"))
             else:
                 items[path] = Item(name, path)
         return list(items.values()), left_out
 
     def data(self, text: str) -> dict[str, Any]:
-        """The members of a secret: those of a JSON object, else the text as one."""
+        """Convert a secret's value to data: a JSON object keeps its keys, and other text goes under `text_field`."""
         try:
             return json_codec.parse_object(text.encode(errors="surrogatepass"))
         except InvalidArgument:
@@ -59,7 +65,7 @@ class Names:
 
 
 def settings(notes: Mapping[str, str | None]) -> Settings:
-    """How a secret is kept: with what its source notes about it, cut into the pieces that custom metadata takes."""
+    """Convert tags and attributes to custom metadata, splitting values that exceed the size limit."""
     custom: dict[str, str] = {}
     for name, text in notes.items():
         pieces = _pieces("".join(letter if letter.isprintable() else " " for letter in text or NO_VALUE))

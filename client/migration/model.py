@@ -1,4 +1,4 @@
-"""What is copied: secrets with their history, and documents, which is everything else. No repr shows a secret."""
+"""A migration's data: secrets with their history, and documents (everything else). No repr shows a secret."""
 
 from __future__ import annotations
 
@@ -15,8 +15,12 @@ from holdfast.proto.errors import PermissionDenied
 
 @dataclass(frozen=True)
 class Version:
-    """A version as its source has it. load: reads its data, None where that is gone. created, deletion: None if never,
-    or not known. destroyed: whether its data is known to be gone for good."""
+    """One version of a source secret.
+
+    load: reads the data, or returns None if it is gone.
+    created, deletion: None if unset or unknown.
+    destroyed: the data is known to be permanently destroyed.
+    """
 
     number: int
     load: Callable[[], dict[str, Any] | None] = field(repr=False)
@@ -27,7 +31,7 @@ class Version:
 
 @dataclass(frozen=True)
 class Settings:
-    """How a secret is kept, as `KvMetadata` has it."""
+    """A secret's settings and custom metadata, as in `KvMetadata`."""
 
     max_versions: int = 0
     cas_required: bool = False
@@ -37,7 +41,7 @@ class Settings:
 
 @dataclass(frozen=True)
 class Secret:
-    """versions: those that the source still lists, oldest first, numbered without gaps. created: when it was made."""
+    """A source secret. `versions` are those that the source still lists, oldest first and numbered consecutively."""
 
     versions: Sequence[Version]
     settings: Settings = Settings()
@@ -46,7 +50,7 @@ class Secret:
 
 @dataclass(frozen=True)
 class Item:
-    """A secret by name. source: as the source calls it, for people and `-exclude`. target: the path of its copy."""
+    """A secret to copy. `source` is its name in the source, for reports and `-exclude`; `target` is its new path."""
 
     source: str
     target: str
@@ -54,14 +58,14 @@ class Item:
 
 @dataclass(frozen=True)
 class Document:
-    """What is written to a path and can be read there again: a policy, a mount, a role.
+    """A configuration object that is written to a path and can be read back, such as a policy, mount or role.
 
-    data: what is written.
-    compared: the members that must read the same when it is there already; all of `data` but for what is never shown.
-    also_read: another path that shows members of it.
-    name: as the source calls it.
-    mount: for a mount for secrets and for its settings, its whole path with a slash after it.
-    written_to, load: another path to write to, and what, where that is a secret: it is read when it is needed.
+    name: its name in the source.
+    data: the parameters to write.
+    compared: the fields that must match if the object already exists; those of `data` that can be read back.
+    also_read: another path that returns some of those fields.
+    mount: for a KV mount and its settings, the full mount path with a trailing slash.
+    written_to, load: for secret content, a different path to write to and a function that loads the data on demand.
     """
 
     kind: str
@@ -77,7 +81,7 @@ class Document:
 
 @dataclass(frozen=True)
 class LeftOut:
-    """Something that the source has and that is not copied: why, and what to do instead."""
+    """Something in the source that is not copied. `reason` says why, and what to do instead."""
 
     name: str
     reason: str
@@ -85,8 +89,7 @@ class LeftOut:
 
 @dataclass
 class Inventory:
-    """What there is to copy, in the order in which it is written, and what is not. refused: what the token may not look
-    into."""
+    """What to copy, in write order, and what is left out. `refused` lists the paths that the token cannot read."""
 
     documents: list[Document] = field(default_factory=list)
     items: list[Item] = field(default_factory=list)
@@ -95,7 +98,7 @@ class Inventory:
 
     @contextmanager
     def looking_into(self, name: str) -> Iterator[None]:
-        """Note it, and go on, where the token may not."""
+        """Record `name` as refused, and continue, if the enclosed code raises PermissionDenied."""
         try:
             yield
         except PermissionDenied:
@@ -103,25 +106,27 @@ class Inventory:
 
 
 class Source(Protocol):
-    """A store that secrets come from. Any method may raise a HoldfastError: Unavailable when the source does not
-    answer, which ends the run; anything else is about what was asked for."""
+    """A secret store to migrate from.
+
+    Any method can raise HoldfastError. Unavailable ends the run; any other error affects only the requested item.
+    """
 
     def inventory(self) -> Inventory:
-        """Everything that was selected, by name. Reads no secret."""
+        """List everything that is selected, without reading any secret."""
         ...
 
     def read(self, item: Item) -> Secret:
-        """A secret with all that is known of it; data is read when needed. Called by several threads."""
+        """Return a secret's metadata and versions, whose data is loaded on demand. Called from several threads."""
         ...
 
 
 def digest(data: Mapping[str, Any] | None) -> bytes:
-    """By what contents are compared: exactly, down to the spelling of numbers, whatever the order of members."""
+    """Return the hash by which contents are compared. It ignores key order, but not the spelling of numbers."""
     return hashlib.sha256(json_codec.dumps(_sorted(data)).encode()).digest()
 
 
 def without_gaps(numbers: Sequence[int]) -> Iterator[int]:
-    """Those of the newest numbers, in descending order, that follow one another."""
+    """Yield the last run of consecutive numbers, in descending order."""
     expected = numbers[-1] if numbers else 0
     for number in reversed(numbers):
         if number != expected:

@@ -1,6 +1,6 @@
-"""A migration from beginning to end: what there is, copying it, and comparing all of it once more.
+"""Runs a migration: lists the source, copies it, and verifies the result.
 
-The second pass lists and reads the source again, so that what was changed there meanwhile is noticed.
+Verification lists and reads the source again, so that it detects changes made during the copy.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from holdfast.proto.errors import HoldfastError, Unavailable
 SECRET, FOLDER = "secret", "folder"
 
 Progress = Callable[[str, int, int], None]
-"""Called with what is being done, how much of it is done and how much there is."""
+"""A callback that receives the phase, the number of secrets done, and the total."""
 
 _WRITTEN = frozenset({Outcome.COPIED, Outcome.UPDATED, Outcome.OVERWRITTEN})
 
 
 @dataclass(frozen=True)
 class Entry:
-    """What has become of one thing. note: what there is to say about it."""
+    """The outcome for one secret or document, with an optional explanatory note."""
 
     kind: str
     name: str
@@ -34,14 +34,13 @@ class Entry:
 
     @property
     def good(self) -> bool:
-        """Whether the target has it as the source does."""
+        """Whether the target matches the source."""
         return self.outcome in _WRITTEN or self.outcome is Outcome.SAME
 
 
 @dataclass(frozen=True)
 class Report:
-    """inventory: what was found. entries: what has become of it. unverified: what the second pass did not find the
-    same, because the source was changed, or the target."""
+    """The result of a migration. `unverified` lists what differed during verification, because either side changed."""
 
     inventory: Inventory
     entries: Sequence[Entry] = ()
@@ -50,13 +49,16 @@ class Report:
 
     @property
     def complete(self) -> bool:
-        """Whether everything that was selected has arrived, or would."""
+        """Whether everything selected was copied, or would be in a dry run."""
         return all(entry.good for entry in self.entries) and not self.unverified
 
 
 def migrate(source: Source, target: Target, *, concurrency: int, write: bool, progress: Progress) -> Report:
-    """Copy all that a source has, and compare it once more if anything was written. Raises Unavailable when the source
-    or the target is lost; what was copied stays, and the next run goes on from there."""
+    """Copy everything from a source, then verify it if anything was written.
+
+    Raises Unavailable if the source or the target becomes unreachable. What was copied remains, and the next run
+    resumes from there.
+    """
     inventory = source.inventory()
     copied = [Entry(FOLDER, name, Outcome.FAILED, "the token may not list it") for name in inventory.refused]
     copied += _documents(target, inventory.documents)
@@ -82,7 +84,7 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
 
 def _documents(target: Target, documents: Sequence[Document]) -> Iterator[Entry]:
     for document in documents:
-        yield _tried(document.kind, document.name, partial(target.document, document))
+        yield _attempt(document.kind, document.name, partial(target.document, document))
 
 
 def _secrets(
@@ -92,10 +94,10 @@ def _secrets(
     concurrency: int,
     progress: Callable[[int, int], None],
 ) -> Iterator[Entry]:
-    """Copy secrets in several threads, a few ahead of what is counted."""
+    """Copy secrets in a thread pool with bounded read-ahead, and yield the outcomes in order."""
 
     def copy(item: Item) -> Entry:
-        return _tried(SECRET, item.source, lambda: target_for(item).secret(item.target, source.read(item)))
+        return _attempt(SECRET, item.source, lambda: target_for(item).secret(item.target, source.read(item)))
 
     remaining = iter(items)
     done = 0
@@ -111,7 +113,7 @@ def _secrets(
             pool.shutdown(cancel_futures=True)
 
 
-def _tried(kind: str, name: str, copy: Callable[[], tuple[Outcome, str]]) -> Entry:
+def _attempt(kind: str, name: str, copy: Callable[[], tuple[Outcome, str]]) -> Entry:
     try:
         return Entry(kind, name, *copy())
     except Unavailable:

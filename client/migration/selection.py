@@ -1,4 +1,4 @@
-"""Which secrets a migration is about, and where each goes. Pure."""
+"""Selects the secrets to migrate and maps them to target paths. Does no I/O."""
 
 from __future__ import annotations
 
@@ -9,8 +9,12 @@ from fnmatch import fnmatchcase
 
 @dataclass(frozen=True)
 class Selection:
-    """path: what the source's paths begin with, as `secret/team` or `secret/team/db`; "" for all. to: what stands in
-    its place in the target. exclude: patterns with `*` and `?`, of whole paths or of folders."""
+    """The selected part of a source, and its destination.
+
+    path: the source prefix, such as `secret/team` or `secret/team/db`; "" selects everything.
+    to: the prefix that replaces `path` in the target.
+    exclude: glob patterns (`*` and `?`) for whole paths or folders.
+    """
 
     path: str = ""
     to: str = ""
@@ -23,12 +27,14 @@ class Selection:
 
     @property
     def partial(self) -> bool:
-        """Whether this is about some secrets, and not about a whole store."""
+        """Whether only secrets are copied, rather than the whole store."""
         return bool(self.path or self.to)
 
     def mount(self, mount: str, *, single: bool = False) -> str:
-        """The mount, with a slash after it, to make for what comes from one, where none serves it yet. single: whether
-        `path` is itself a secret, which a mount cannot be."""
+        """Return the target mount, with a trailing slash, to create for a source mount if none exists.
+
+        single: `path` is itself a secret, so it cannot be the mount.
+        """
         if self.covers(mount):
             return self.target(mount)
         if self.to == self.path:
@@ -36,24 +42,24 @@ class Selection:
         return f"{self.to.rpartition('/')[0] or self.to if single else self.to}/"
 
     def covers(self, folder: str) -> bool:
-        """Whether all of a folder, with a slash after it, is selected, but for what is excluded."""
+        """Return whether a whole folder (with a trailing slash) is selected, ignoring exclusions."""
         return not self.path or folder.startswith(f"{self.path}/")
 
     def touches(self, folder: str) -> bool:
-        """Whether something in a folder, with a slash after it, can be selected."""
+        """Return whether anything in a folder (with a trailing slash) can be selected."""
         return (self.covers(folder) or f"{self.path}/".startswith(folder)) and not self.excludes(folder.rstrip("/"))
 
     def has(self, path: str) -> bool:
-        """Whether a secret is selected."""
+        """Return whether a secret is selected."""
         return (self.covers(path) or path == self.path) and not self.excludes(path)
 
     def excludes(self, path: str) -> bool:
-        """Whether a path, or a folder that it is in, is left out."""
+        """Return whether a path or one of its parent folders is excluded."""
         patterns = [pattern.strip("/") for pattern in self.exclude]
         return any(fnmatchcase(path, pattern) or fnmatchcase(path, f"{pattern}/*") for pattern in patterns)
 
     def target(self, path: str) -> str:
-        """Where a selected path goes."""
+        """Map a selected source path to its target path."""
         if not self.path:
             return f"{self.to}/{path}" if self.to else path
         return f"{self.to}{path[len(self.path) :]}"

@@ -1,6 +1,6 @@
-"""The cluster that secrets are copied into. What is there is compared first, and with `write` brought up to date.
+"""The target cluster of a migration. Existing data is compared first, and updated only if `write` is set.
 
-Nothing is kept in files: what the target has shows how far an interrupted run has come.
+There is no journal file: the target's own state shows how far an interrupted run got.
 """
 
 from __future__ import annotations
@@ -18,28 +18,32 @@ from holdfast.common import json_codec
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
 
 REQUEST_BYTES_MAX = 768 * 1024
-"""How much of a history is written at once, in bytes of JSON; one version may be more."""
+"""The maximum JSON size of one import request. A single version may exceed it."""
 
 VERSIONS_KEPT = 10
-"""How many versions the target keeps of a secret that does not say."""
+"""The target's default for `max_versions`."""
 
 
 class Outcome(enum.StrEnum):
-    """What has become of one thing, or would without `-dry-run`."""
+    """The outcome for one secret or document, or what it would be without `-dry-run`."""
 
     COPIED = "copied"
     UPDATED = "updated"
-    """The target had its beginning: versions were added."""
+    """The target had the earlier versions, and newer ones were appended."""
     SAME = "same"
     OVERWRITTEN = "overwritten"
     DIFFERS = "differs"
-    """The target has another one, which stays."""
+    """The target has different content, which was left unchanged."""
     FAILED = "failed"
 
 
 class Target:
-    """write: whether anything is changed. overwrite: whether other contents are. trust_times: whether versions with the
-    numbers and times of the source's count as copied without reading them."""
+    """Compares and writes secrets and documents in the target cluster.
+
+    write: make changes; False for a dry run.
+    overwrite: replace content that differs.
+    trust_times: treat versions with the source's numbers and timestamps as copied, without reading them.
+    """
 
     def __init__(self, client: Client, *, write: bool, overwrite: bool = False, trust_times: bool = False) -> None:
         self._client = client
@@ -47,18 +51,18 @@ class Target:
         self._overwrite = overwrite
         self._trust_times = trust_times
         self._mounts: dict[str, bool] = {}
-        """The mounts for secrets that were asked for, with a slash after each, and whether they keep versions."""
+        """The KV mounts looked up so far, with trailing slashes, and whether each is versioned."""
 
     def comparing(self, *, trust_times: bool = False) -> Target:
-        """The same cluster, to see whether everything has arrived."""
-        found = Target(self._client, write=False, trust_times=trust_times and self._trust_times)
-        found._mounts = self._mounts
-        return found
+        """Return a read-only view of the same cluster, for verification."""
+        view = Target(self._client, write=False, trust_times=trust_times and self._trust_times)
+        view._mounts = self._mounts
+        return view
 
     def document(self, document: Document) -> tuple[Outcome, str]:
-        """Copy a document. Returns also what there is to say."""
+        """Copy a document. Return the outcome and a note."""
         if document.mount:
-            serving = self._serving(document.mount)
+            serving = self._find_mount(document.mount)
             if serving and (document.kind == "mount" or serving != document.mount):
                 return Outcome.SAME, ""
         try:
@@ -66,53 +70,55 @@ class Target:
             if document.also_read:
                 found |= self._client.logical.read(document.also_read).data or {}
         except NotFound:
-            written = self._written(document)
+            written = self._write_document(document)
             if document.mount:
-                self._serving(document.mount)
+                self._find_mount(document.mount)
             return Outcome.COPIED, written
-        other = [name for name in document.compared if not _alike(found.get(name), document.data.get(name))]
+        other = [name for name in document.compared if not _is_equivalent(found.get(name), document.data.get(name))]
         if not other:
             return Outcome.SAME, ""
         if not self._overwrite:
-            return Outcome.DIFFERS, f"the target has another {', '.join(other)}"
-        return Outcome.OVERWRITTEN, self._written(document)
+            return Outcome.DIFFERS, f"the target has a different {', '.join(other)}"
+        return Outcome.OVERWRITTEN, self._write_document(document)
 
     def secret(self, path: str, secret: Secret) -> tuple[Outcome, str]:
-        """Copy a secret to a path. Returns also what there is to say."""
+        """Copy a secret to a path. Return the outcome and a note."""
         mount = max((mount for mount in self._mounts if path.startswith(mount)), key=len, default="")
         if not mount:
             if self._write:
-                raise NotFound("no mount for secrets serves the path in the target")
+                raise NotFound("no KV mount serves the path in the target")
             return Outcome.COPIED, ""
         place = mount.rstrip("/"), path.removeprefix(mount)
-        return self._versioned(*place, secret) if self._mounts[mount] else self._plain(path, secret)
+        return self._copy_versioned(*place, secret) if self._mounts[mount] else self._copy_unversioned(path, secret)
 
-    def _serving(self, path: str) -> str:
-        """The mount that serves a path, which every token may ask for; empty if there is none that it may see."""
+    def _find_mount(self, path: str) -> str:
+        """Return the mount that serves a path, or "" if the token sees none."""
         try:
-            told = self._client.logical.read(f"sys/internal/ui/mounts/{path.rstrip('/')}").data or {}
+            info = self._client.logical.read(f"sys/internal/ui/mounts/{path.rstrip('/')}").data or {}
         except (NotFound, PermissionDenied):
             return ""
-        mount = f"{str(told['path']).rstrip('/')}/"
-        if told["type"] != "kv":
-            raise FailedPrecondition(f"the target has the engine {told['type']} there: choose another place with -to")
-        self._mounts[mount] = (told.get("options") or {}).get("version") != "1"
+        mount = f"{str(info['path']).rstrip('/')}/"
+        if info["type"] != "kv":
+            raise FailedPrecondition(
+                f"the target has a {info['type']} engine at this path: choose another path with -to"
+            )
+        self._mounts[mount] = (info.get("options") or {}).get("version") != "1"
         return mount
 
-    def _written(self, document: Document) -> str:
+    def _write_document(self, document: Document) -> str:
         if not self._write:
             return ""
         data = document.data if document.load is None else document.load()
         return " ".join(self._client.logical.write(document.written_to or document.path, data).warnings)
 
-    def _plain(self, path: str, secret: Secret) -> tuple[Outcome, str]:
+    def _copy_unversioned(self, path: str, secret: Secret) -> tuple[Outcome, str]:
         if len(secret.versions) > 1 or secret.settings != Settings():
             raise FailedPrecondition(
-                "the target's mount keeps no versions: turn them on with `holdfast kv enable-versioning`"
+                "the target mount is not versioned: enable versioning with `holdfast kv enable-versioning`"
             )
         data = secret.versions[-1].load()
         if data is None:
-            raise NotFound("the source has no data of it any more")
+            raise NotFound("the source no longer has the secret's data")
         try:
             found = self._client.logical.read(path).data
             if digest(found) == digest(data):
@@ -124,19 +130,19 @@ class Target:
             self._client.logical.write(path, data)
         return outcome, "" if outcome is not Outcome.DIFFERS else "the target has other data"
 
-    def _versioned(self, mount: str, path: str, secret: Secret) -> tuple[Outcome, str]:
+    def _copy_versioned(self, mount: str, path: str, secret: Secret) -> tuple[Outcome, str]:
         try:
-            here = self._client.kv.get_metadata(path, mount=mount)
+            existing = self._client.kv.get_metadata(path, mount=mount)
         except NotFound:
             return Outcome.COPIED, self._append(mount, path, secret, secret.versions)
         current = secret.versions[-1] if secret.versions else None
-        missing = [version for version in secret.versions if version.number > here.current_version]
-        if self._begins(mount, path, secret, here):
+        missing = [version for version in secret.versions if version.number > existing.current_version]
+        if self._is_prefix(mount, path, secret, existing):
             if missing:
                 return Outcome.UPDATED, self._append(mount, path, secret, missing)
-            other = "" if _settings_of(here) == secret.settings else "other settings or custom metadata"
+            other = "" if _settings_of(existing) == secret.settings else "other settings or custom metadata"
         elif current is None or self._same(mount, path, [(current, 0)]):
-            return Outcome.SAME, "its current data; earlier versions differ"
+            return Outcome.SAME, "the current data matches; earlier versions differ"
         else:
             other = "other data"
         if not other:
@@ -144,23 +150,23 @@ class Target:
         if not self._overwrite:
             return Outcome.DIFFERS, f"the target has {other}"
         if self._write:
-            self._replace(mount, path, secret, here, with_data=other == "other data")
+            self._replace(mount, path, secret, existing, with_data=other == "other data")
         return Outcome.OVERWRITTEN, ""
 
-    def _begins(self, mount: str, path: str, secret: Secret, here: KvMetadata) -> bool:
-        """Whether the target's versions are the source's, or the beginning of them."""
-        if not here.current_version:
+    def _is_prefix(self, mount: str, path: str, secret: Secret, existing: KvMetadata) -> bool:
+        """Return whether the target's versions are a prefix of the source's."""
+        if not existing.current_version:
             return True
         known = {version.number: version for version in secret.versions}
-        if here.current_version not in known:
+        if existing.current_version not in known:
             return False
-        common = [version for version in here.versions if version.version in known]
+        common = [version for version in existing.versions if version.version in known]
         if self._trust_times and all(_alike_by_times(version, known[version.version]) for version in common):
             return True
         return self._same(mount, path, [(known[version.version], version.version) for version in common])
 
     def _same(self, mount: str, path: str, pairs: Sequence[tuple[Version, int]]) -> bool:
-        """Whether versions have the data that the target has under some numbers, 0 standing for the current one."""
+        """Return whether each source version matches the target version of the paired number; 0 is the current one."""
         wanted = [(path, number) for _, number in pairs]
         for (version, _), found in zip(pairs, self._client.kv.get_many(wanted, mount=mount), strict=True):
             if isinstance(found, HoldfastError):
@@ -173,12 +179,11 @@ class Target:
         return True
 
     def _append(self, mount: str, path: str, secret: Secret, versions: Sequence[Version]) -> str:
-        """Write versions with their numbers and times: at once, or where they are large in several requests. Returns
-        what there is to say about them."""
+        """Import versions with their numbers and timestamps, in several requests if they are large. Return a note."""
         if not self._write:
             return ""
         most = secret.settings.max_versions
-        crowded = len(versions) > (most or VERSIONS_KEPT)  # a lowered maximum counts from the next write on
+        crowded = len(versions) > (most or VERSIONS_KEPT)  # a lower maximum applies from the next write
         settings: dict[str, Any] = {
             "max_versions": len(versions) if crowded else most,
             "cas_required": secret.settings.cas_required,
@@ -191,30 +196,30 @@ class Target:
         if secret.created is not None:
             settings["created_time"] = secret.created.isoformat()
         unread = 0
-        waiting: list[dict[str, Any]] = []
+        batch: list[dict[str, Any]] = []
         size = 0
         for version in versions:
-            described = _described(version)
+            described = _to_import(version)
             length = len(json_codec.dumps(described).encode(errors="surrogatepass"))
-            if waiting and size + length > REQUEST_BYTES_MAX:
-                self._client.logical.write(f"{mount}/import/{path}", {"versions": waiting, **settings})
-                waiting, size = [], 0
-            waiting.append(described)
+            if batch and size + length > REQUEST_BYTES_MAX:
+                self._client.logical.write(f"{mount}/import/{path}", {"versions": batch, **settings})
+                batch, size = [], 0
+            batch.append(described)
             size += length
             unread += "data" not in described and not version.destroyed
-        self._client.logical.write(f"{mount}/import/{path}", {"versions": waiting, **settings})
+        self._client.logical.write(f"{mount}/import/{path}", {"versions": batch, **settings})
         if crowded:
             self._client.kv.put_metadata(path, max_versions=most, mount=mount)
-        return f"{unread} deleted or disabled in the source came without data" if unread else ""
+        return f"versions without data, because they are deleted or disabled in the source: {unread}" if unread else ""
 
-    def _replace(self, mount: str, path: str, secret: Secret, here: KvMetadata, *, with_data: bool) -> None:
-        """Bring the settings and the current data to the source's. Versions that are there stay below it."""
+    def _replace(self, mount: str, path: str, secret: Secret, existing: KvMetadata, *, with_data: bool) -> None:
+        """Overwrite the settings and write the source's current data as a new version, keeping existing versions."""
         settings = secret.settings
         data = secret.versions[-1].load() if with_data else None
         if with_data and data is None:
             self._client.kv.delete(path, mount=mount)
         elif data is not None:
-            self._client.kv.put(path, data, cas=here.current_version, mount=mount)
+            self._client.kv.put(path, data, cas=existing.current_version, mount=mount)
         self._client.kv.put_metadata(
             path,
             max_versions=settings.max_versions,
@@ -225,15 +230,15 @@ class Target:
         )
 
 
-def _described(version: Version) -> dict[str, Any]:
-    """A version as `import/` takes it. One that cannot be read any more is destroyed here."""
-    found: dict[str, Any] = {"version": version.number}
+def _to_import(version: Version) -> dict[str, Any]:
+    """Convert a version to the format of `import/`. An unreadable version is imported as destroyed."""
+    fields: dict[str, Any] = {"version": version.number}
     if version.created is not None:
-        found["created_time"] = version.created.isoformat()
+        fields["created_time"] = version.created.isoformat()
     if version.deletion is not None:
-        found["deletion_time"] = version.deletion.isoformat()
+        fields["deletion_time"] = version.deletion.isoformat()
     data = version.load()
-    return found | ({"destroyed": True} if data is None else {"data": data})
+    return fields | ({"destroyed": True} if data is None else {"data": data})
 
 
 def _alike_by_times(found: KvVersion, version: Version) -> bool:
@@ -244,14 +249,15 @@ def _alike_by_times(found: KvVersion, version: Version) -> bool:
     )
 
 
-def _settings_of(here: KvMetadata) -> Settings:
-    after = timedelta(seconds=int(here.delete_version_after.total_seconds()))
-    return Settings(here.max_versions, here.cas_required, after, dict(here.custom_metadata))
+def _settings_of(existing: KvMetadata) -> Settings:
+    after = timedelta(seconds=int(existing.delete_version_after.total_seconds()))
+    return Settings(existing.max_versions, existing.cas_required, after, dict(existing.custom_metadata))
 
 
-def _alike(found: Any, wanted: Any) -> bool:
-    """Whether a member reads as it was written: nothing is written in many ways, lists have no order, and text may have
-    got or lost an end of line."""
+def _is_equivalent(found: Any, wanted: Any) -> bool:
+    """Compare a stored field with the written one, ignoring list order, surrounding whitespace and the kind of empty
+    value.
+    """
     if not found and not wanted:
         return True
     if isinstance(found, str) and isinstance(wanted, str):

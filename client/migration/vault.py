@@ -1,7 +1,6 @@
-"""Vault, OpenBao, or another store with their HTTP API, as a source: KV with and without versions, and who may what.
+"""Vault, OpenBao or another store with their HTTP API as a source: KV versions 1 and 2, policies and auth methods.
 
-Everything is read, nothing is changed there. The paths of namespaces stand before those of what is in them, on both
-sides.
+The source is only read. On both sides, paths are prefixed with their namespace.
 """
 
 from __future__ import annotations
@@ -29,19 +28,19 @@ from holdfast.client.migration.vault_api import VaultApi
 from holdfast.proto.errors import NotFound, PermissionDenied
 
 _OWN = frozenset({"cubbyhole", "identity", "system", "ns_cubbyhole", "ns_identity", "ns_system"})
-"""Engines that are mounted everywhere, by themselves."""
+"""Built-in engines, which are mounted automatically."""
 
 
 @dataclass(frozen=True)
 class _Mount:
-    """path: with its namespace before and a slash after it."""
+    """A source KV mount. `path` includes the namespace and a trailing slash."""
 
     path: str
     versioned: bool
 
 
 class VaultSource:
-    """See Source. selection: what of it, and where it goes."""
+    """A `Source` for Vault's HTTP API. `selection` says what to copy and where to."""
 
     def __init__(self, api: JsonApi, selection: Selection) -> None:
         self._api = VaultApi(api)
@@ -49,7 +48,6 @@ class VaultSource:
         self._mounts: dict[str, _Mount] = {}
 
     def inventory(self) -> Inventory:
-        """See Source."""
         found = Inventory()
         for namespace in [""] if self._selection.partial else ["", *self._namespaces("")]:
             if namespace:
@@ -57,14 +55,14 @@ class VaultSource:
                 found.documents.append(Document("namespace", path, f"sys/namespaces/{path}", {}))
             for path, mount in sorted(self._mounted(namespace).items()):
                 if isinstance(mount, Mapping) and mount.get("type") not in _OWN:
-                    self._look_into(namespace, path, mount, found)
+                    self._add_mount(namespace, path, mount, found)
             if not self._selection.partial:
                 vault_access.read(self._api, namespace, found)
         found.documents = [one for one in found.documents if not self._selection.excludes(one.name)]
         return found
 
-    def _look_into(self, namespace: str, path: str, mount: Mapping[str, Any], found: Inventory) -> None:
-        """Add what a mount has."""
+    def _add_mount(self, namespace: str, path: str, mount: Mapping[str, Any], found: Inventory) -> None:
+        """Add a mount's contents to the inventory."""
         whole, type_ = f"{namespace}{path}", mount.get("type")
         if type_ in ("kv", "generic"):
             if self._selection.touches(whole):
@@ -77,10 +75,9 @@ class VaultSource:
         elif type_ == "transit" and not self._selection.partial:
             vault_transit.read(self._api, namespace, path, mount.get("description") or "", found)
         elif self._selection.covers(whole):
-            found.left_out.append(LeftOut(whole, f"the engine {type_} is not copied: set up anew what it gives"))
+            found.left_out.append(LeftOut(whole, f"the engine {type_} is not copied: configure it again in the target"))
 
     def read(self, item: Item) -> Secret:
-        """See Source."""
         mount = self._mounts[max((path for path in self._mounts if item.source.startswith(path)), key=len)]
         name = item.source.removeprefix(mount.path)
         if not mount.versioned:
@@ -102,7 +99,7 @@ class VaultSource:
         )
 
     def _namespaces(self, within: str) -> Iterator[str]:
-        """The paths of the namespaces below one, each with a slash after it; none where the source has none."""
+        """Yield the paths of all descendant namespaces, with trailing slashes."""
         try:
             names = self._api.names(f"{within}sys/namespaces")
         except PermissionDenied:
@@ -112,22 +109,22 @@ class VaultSource:
             yield from self._namespaces(f"{within}{name}")
 
     def _mounted(self, namespace: str) -> dict[str, Any]:
-        """The mounts of a namespace; those that the token may use, where it may not see all."""
+        """Return a namespace's mounts, or only those visible to the token if it cannot read sys/mounts."""
         try:
             return self._api.read(f"{namespace}sys/mounts")
         except PermissionDenied:
             return dict(self._api.read(f"{namespace}sys/internal/ui/mounts").get("secret") or {})
 
     def _mount(self, mount: _Mount, namespace: str, facts: Mapping[str, Any], *, single: bool) -> Iterator[Document]:
-        """The mount that a source's one becomes, and its settings."""
+        """Yield the target mount for a source mount, and its settings."""
         name = self._selection.mount(mount.path, single=single).removeprefix(namespace).rstrip("/")
-        made = {
+        mount_data = {
             "type": "kv",
             "description": facts.get("description") or "",
             "options": {"version": "2" if mount.versioned else "1"},
         }
         whole = f"{namespace}{name}/"
-        yield Document("mount", mount.path, f"{namespace}sys/mounts/{name}", made, mount=whole)
+        yield Document("mount", mount.path, f"{namespace}sys/mounts/{name}", mount_data, mount=whole)
         if mount.versioned and self._selection.covers(mount.path):
             try:
                 config = self._api.read(f"{mount.path}config")
@@ -135,8 +132,8 @@ class VaultSource:
                 return
             if any(config.get(member) not in (None, 0, False, "0s") for member in config):
                 members = ("max_versions", "cas_required", "delete_version_after")
-                said = {member: config[member] for member in members if member in config}
-                yield Document("settings", f"{mount.path}config", f"{whole}config", said, tuple(said), mount=whole)
+                values = {member: config[member] for member in members if member in config}
+                yield Document("settings", f"{mount.path}config", f"{whole}config", values, tuple(values), mount=whole)
 
     def _items(self, mount: _Mount, found: Inventory) -> Iterator[Item]:
         for name in self._names(mount, found):
@@ -145,14 +142,14 @@ class VaultSource:
                 yield Item(path, self._selection.target(path))
 
     def _names(self, mount: _Mount, found: Inventory) -> Iterator[str]:
-        """The secrets that may be selected, by asking for no more than that: the token may be allowed only this."""
+        """Yield the candidate secrets, listing only selected paths, because the token may have access to no others."""
         base = f"{mount.path}metadata/" if mount.versioned else mount.path
         selected = "" if self._selection.covers(mount.path) else self._selection.path.removeprefix(mount.path)
         if selected and self._api.has(f"{base}{selected}"):
             yield selected
-        waiting = [f"{selected}/" if selected else ""]
-        while waiting:
-            folder = waiting.pop()
+        folders = [f"{selected}/" if selected else ""]
+        while folders:
+            folder = folders.pop()
             listed: list[str] = []
             with found.looking_into(f"{mount.path}{folder}"):
                 listed = self._api.names(f"{base}{folder}".rstrip("/"))
@@ -160,7 +157,7 @@ class VaultSource:
                 if not name.endswith("/"):
                     yield f"{folder}{name}"
                 elif self._selection.touches(f"{mount.path}{folder}{name}"):
-                    waiting.append(f"{folder}{name}")
+                    folders.append(f"{folder}{name}")
 
 
 def _version(number: int, facts: Mapping[str, Any], api: VaultApi, path: str) -> Version:
@@ -175,5 +172,5 @@ def _version(number: int, facts: Mapping[str, Any], api: VaultApi, path: str) ->
 
 
 def _moment(text: object) -> datetime | None:
-    """A time as Vault writes it; None for none, which is an empty text or the year 1."""
+    """Parse a Vault timestamp. An empty string or the year 1 means None."""
     return None if not text or str(text).startswith("0001-") else datetime.fromisoformat(str(text))

@@ -1,6 +1,7 @@
-"""Who may what in Vault: policies, and the users and roles of the logins that Holdfast has too.
+"""Reads Vault's policies, and the users and roles of the auth methods that can be migrated.
 
-Passwords are hashed there and secret ids are not shown: users and roles come without, and the report says what to do.
+Passwords are hashed and secret IDs are not readable, so users and roles are copied without them and the report says how
+to set them.
 """
 
 from __future__ import annotations
@@ -16,32 +17,34 @@ if TYPE_CHECKING:
     from holdfast.client.migration.vault_api import VaultApi
 
 _BUILT_IN = frozenset({"root", "default"})
-"""Policies that every store has. What `default` allows differs with what there is."""
+"""Built-in policies, which are not copied. The content of `default` depends on the product."""
 
 
-def read(api: VaultApi, namespace: str, found: Inventory) -> None:
-    """Add the policies and auth methods of a namespace, "" or with a slash after it."""
-    with found.looking_into(f"{namespace}sys/policies/acl"):
-        found.documents += _policies(api, namespace)
+def read(api: VaultApi, namespace: str, inventory: Inventory) -> None:
+    """Add a namespace's policies and auth methods to the inventory. `namespace` is "" or ends with a slash."""
+    with inventory.looking_into(f"{namespace}sys/policies/acl"):
+        inventory.documents += _policies(api, namespace)
     methods: dict[str, Any] = {}
-    with found.looking_into(f"{namespace}sys/auth"):
+    with inventory.looking_into(f"{namespace}sys/auth"):
         methods = api.read(f"{namespace}sys/auth")
     for path, method in sorted(methods.items()):
         if not isinstance(method, Mapping) or method.get("type") in ("token", "ns_token"):
             continue
         place, type_ = f"{namespace}auth/{path}", str(method.get("type"))
         if type_ not in _METHODS:
-            found.left_out.append(
-                LeftOut(place, f"the auth method {type_} is not copied: give its users another login")
+            inventory.left_out.append(
+                LeftOut(place, f"the auth method {type_} is not copied: configure a login for its users in the target")
             )
             continue
-        made = {"type": type_, "description": method.get("description") or ""}
-        found.documents.append(Document("auth method", place, f"{namespace}sys/auth/{path.rstrip('/')}", made))
-        with found.looking_into(place):
+        mount_data = {"type": type_, "description": method.get("description") or ""}
+        inventory.documents.append(
+            Document("auth method", place, f"{namespace}sys/auth/{path.rstrip('/')}", mount_data)
+        )
+        with inventory.looking_into(place):
             members = list(_METHODS[type_](api, place))
-            found.documents += members
+            inventory.documents += members
             if members:
-                found.left_out.append(LeftOut(place, _SECRETS[type_].format(place)))
+                inventory.left_out.append(LeftOut(place, _SECRETS[type_].format(place)))
 
 
 def _policies(api: VaultApi, namespace: str) -> Iterator[Document]:
@@ -56,15 +59,15 @@ def _policies(api: VaultApi, namespace: str) -> Iterator[Document]:
 def _users(api: VaultApi, mount: str) -> Iterator[Document]:
     for name in api.names(f"{mount}users"):
         path = f"{mount}users/{name}"
-        data = _given(api.read(path))
+        data = _non_empty(api.read(path))
         yield Document("user", path, path, data, tuple(data))
 
 
 def _roles(api: VaultApi, mount: str) -> Iterator[Document]:
     for name in api.names(f"{mount}role"):
         path = f"{mount}role/{name}"
-        data = _given(api.read(path))
-        with contextlib.suppress(NotFound, PermissionDenied):  # else it gets another one
+        data = _non_empty(api.read(path))
+        with contextlib.suppress(NotFound, PermissionDenied):  # otherwise it gets a new role ID
             data |= api.read(f"{path}/role-id")
         yield Document("role", path, path, data, tuple(data), f"{path}/role-id" if "role_id" in data else "")
 
@@ -73,10 +76,10 @@ _METHODS = {"userpass": _users, "approle": _roles}
 
 _SECRETS = {
     "userpass": "passwords cannot be read: set each with `holdfast write {}users/NAME password=-`",
-    "approle": "secret ids cannot be read: make each anew with `holdfast write -f {}role/NAME/secret-id`",
+    "approle": "secret ids cannot be read: generate new ones with `holdfast write -f {}role/NAME/secret-id`",
 }
 
 
-def _given(data: Mapping[str, Any]) -> dict[str, Any]:
-    """The members that say something. Those that are empty are the target's defaults as well; but `bind_secret_id`."""
+def _non_empty(data: Mapping[str, Any]) -> dict[str, Any]:
+    """Drop empty fields, which equal the target's defaults. `bind_secret_id` is kept, because it defaults to true."""
     return {name: value for name, value in data.items() if value or name == "bind_secret_id"}

@@ -1,4 +1,4 @@
-"""What Vault's HTTP API has at a path."""
+"""Read-only access to Vault's HTTP API."""
 
 from __future__ import annotations
 
@@ -10,31 +10,31 @@ from holdfast.proto.errors import PermissionDenied
 
 
 class VaultApi:
-    """What the API has at a path."""
+    """Reads and lists paths of Vault's HTTP API."""
 
     def __init__(self, api: JsonApi) -> None:
         self._api = api
 
     def read(self, path: str, **parameters: object) -> dict[str, Any]:
-        """The data at a path. Raises NotFound."""
+        """Return the data at a path. Raises NotFound."""
         query = f"?{urlencode(parameters)}" if parameters else ""
         body = found(self._api.get(f"/v1/{quote(path)}{query}"))
         return dict(body.get("data") or {}) if isinstance(body, dict) else {}
 
     def version(self, path: str, number: int) -> dict[str, Any] | None:
-        """The data of a version; None when it is deleted or destroyed, which is answered 404 with the metadata."""
+        """Return a version's data, or None if it is deleted or destroyed (a 404 response with metadata)."""
         _, body = self._api.get(f"/v1/{quote(path)}?version={number}")
         data = body.get("data") if isinstance(body, dict) else None
         return data.get("data") if isinstance(data, dict) else None
 
     def has(self, path: str) -> bool:
-        """Whether there is something at a path that the token may read."""
+        """Return whether a path exists and the token can read it."""
         try:
             return self._api.get(f"/v1/{quote(path)}")[0] == 200
         except PermissionDenied:
             return False
 
     def names(self, path: str) -> list[str]:
-        """The names below a path; none when there is nothing."""
+        """List the keys under a path. The list is empty if there are none."""
         status, body = self._api.get(f"/v1/{quote(path)}?list=true")
         return list((body.get("data") or {}).get("keys") or ()) if status == 200 and isinstance(body, dict) else []

@@ -1,4 +1,4 @@
-"""The keys of Vault's transit engine that it gives away: as backups, which their owners must have allowed."""
+"""Reads Vault's transit keys as plaintext backups, which each key's configuration must allow."""
 
 from __future__ import annotations
 
@@ -11,25 +11,27 @@ from holdfast.client.migration.model import Document, Inventory, LeftOut
 if TYPE_CHECKING:
     from holdfast.client.migration.vault_api import VaultApi
 
-_CLOSED = (
-    "this key cannot leave Vault: to copy it, allow it there for good with"
-    " `vault write {}/config exportable=true allow_plaintext_backup=true`"
+_NOT_EXPORTABLE = (
+    "this key cannot leave Vault: to copy it, irreversibly allow export with `vault write {}/config"
+    " exportable=true allow_plaintext_backup=true`"
 )
 
 
-def read(api: VaultApi, namespace: str, path: str, description: str, found: Inventory) -> None:
-    """Add the mount at a path of a namespace, and its keys."""
+def read(api: VaultApi, namespace: str, path: str, description: str, inventory: Inventory) -> None:
+    """Add a transit mount and its exportable keys to the inventory."""
     mount = f"{namespace}{path}"
-    made = {"type": "transit", "description": description}
-    found.documents.append(Document("mount", mount, f"{namespace}sys/mounts/{path.rstrip('/')}", made, ("type",)))
-    with found.looking_into(mount):
+    mount_data = {"type": "transit", "description": description}
+    inventory.documents.append(
+        Document("mount", mount, f"{namespace}sys/mounts/{path.rstrip('/')}", mount_data, ("type",))
+    )
+    with inventory.looking_into(mount):
         for name in api.names(f"{mount}keys"):
             key = f"{mount}keys/{name}"
             facts = api.read(key)
             if facts.get("exportable") and facts.get("allow_plaintext_backup"):
-                found.documents.append(_key(api, mount, name, facts))
+                inventory.documents.append(_key(api, mount, name, facts))
             else:
-                found.left_out.append(LeftOut(key, _CLOSED.format(key)))
+                inventory.left_out.append(LeftOut(key, _NOT_EXPORTABLE.format(key)))
 
 
 def _key(api: VaultApi, mount: str, name: str, facts: Mapping[str, Any]) -> Document:

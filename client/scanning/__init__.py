@@ -1,1 +1,1 @@
-"""Finding secrets that were written into files. Nothing here speaks to a cluster."""
+"""Finds hard-coded secrets in files. Does not contact a cluster."""

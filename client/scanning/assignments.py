@@ -1,7 +1,7 @@
-"""Values whose names say that they are secrets, as in `DB_PASSWORD=…` and `<password>…</password>`.
+"""Finds values whose names indicate a secret, as in `DB_PASSWORD=…` and `<password>…</password>`.
 
-Formats are not parsed: a template, or a file with a mistake in it, has secrets too. What differs is whether a value
-stands without quotes, as in settings, or would be a variable, as in source code.
+Files are matched by pattern and not parsed, because templates and malformed files contain secrets too. In configuration
+files an unquoted word is a value; in source code it is a variable.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _PART = re.compile(r"(?P<whole>[^;\"'<\n]{1,20000})")
 
 
 class _Pattern(NamedTuple):
-    """before: what stands before a value, with its name. word_ok: see can_be_secret."""
+    """An assignment syntax. `before` matches the name, up to the value. `word_ok` is as in `can_be_secret`."""
 
     before: re.Pattern[str]
     value: re.Pattern[str]
@@ -44,7 +44,7 @@ _LISTED = _Pattern(
     ),
     _WORD,
 )
-"""name: PASSWORD and in the next line value: …, as for containers; <add key="Password" value="…"/>"""
+"""name: PASSWORD followed by value: …, as in container specs; <add key="Password" value="…"/>"""
 
 _ARGUMENTS = _Pattern(re.compile(rf"(?<=\w)\([ \t]?[\"']{_NAME}[\"'], {{0,4}}(?=[\"'])"), _STRING, word_ok=False)
 """define("PASSWORD", "value"), put("password", "value"), getenv("PASSWORD", "value")"""
@@ -52,7 +52,7 @@ _ARGUMENTS = _Pattern(re.compile(rf"(?<=\w)\([ \t]?[\"']{_NAME}[\"'], {{0,4}}(?=
 _VARIABLE = _Pattern(
     re.compile(rf"\bvariable\s+\"{_NAME}\"\s{{0,9}}\{{[^{{}}]{{0,500}}?\bdefault\s{{0,40}}=\s{{0,9}}(?=\")"), _STRING
 )
-"""Terraform's: variable "password" { default = "value" }"""
+"""Terraform: variable "password" { default = "value" }"""
 
 _CODE: Sequence[_Pattern] = (
     _Pattern(
@@ -84,8 +84,11 @@ _INLINE_END = re.compile(r"[;&][A-Za-z][\w ]{0,40}=.*|[\"'`,;}\])]+$")
 
 
 def assignments(text: str, *, in_code: bool = False, netrc: bool = False) -> Iterator[Spot]:
-    """Values that are given to names which tell. in_code: whether only what is quoted counts. netrc: whether the text
-    is a .netrc, which has no signs between names and values."""
+    """Yield the values that are assigned to sensitive names.
+
+    in_code: consider only quoted values.
+    netrc: the text is a .netrc file, in which whitespace separates names and values.
+    """
     for before, value, word_ok in _NETRC if netrc else _CODE if in_code else _SETTINGS:
         for match in before.finditer(text):
             if tells(match["name"]) and (found := value.match(text, match.end())):
@@ -99,8 +102,11 @@ def assignments(text: str, *, in_code: bool = False, netrc: bool = False) -> Ite
 
 
 def _bare(text: str, name: int, start: int, word: str) -> str:
-    """A value without quotes. One that has its line for itself ends with it, or where a blank is; another one where the
-    next begins. name: where its name is."""
+    """Trim an unquoted value. `name` is the offset of its name.
+
+    An assignment alone on its line ends at whitespace, or at the line's end for a passphrase. An inline assignment ends
+    where the next one begins.
+    """
     line = text.rfind("\n", max(0, name - 80), name)
     if not _LINE_BEGINS.search(text[max(line, 0) : name]):
         return _INLINE_END.sub("", word)

@@ -1,4 +1,4 @@
-"""Secrets that command lines carry without naming them: `curl -u amy:…`, `mysql -p…`, `Authorization: Bearer …`."""
+"""Finds unnamed secrets in command lines: `curl -u amy:…`, `mysql -p…`, `Authorization: Bearer …`."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _FORMS = (
     ("mysql", re.compile(rf"\bmysql(?:dump|admin)?\b{_REST}-p[\"']?{_VALUE}")),
     ("ConvertTo-SecureString", re.compile(rf"(?i:ConvertTo-SecureString)\s(?:-String\s)?[\"']{_VALUE}[\"']")),
 )
-"""What is looked for first because that is quick, in lower case as well, and the form."""
+"""Pairs of a case-insensitive keyword, used as a fast prefilter, and a pattern."""
 
 
 def command_lines(text: str) -> Iterator[Spot]:
-    """Values that stand where a command or a header has its secret."""
-    small = text.lower()
+    """Yield the credentials in known commands and headers."""
+    lowered = text.lower()
     for word, form in _FORMS:
-        if word.lower() in small:
+        if word.lower() in lowered:
             for match in form.finditer(text):
                 if can_be_secret("password", match["value"]):
                     yield Spot(match.start("value"), match.end("value"), "secret of a command line")

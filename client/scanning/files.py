@@ -1,4 +1,4 @@
-"""Which files there are to look at, and what is left out: what git ignores is, as git itself understands it."""
+"""Selects the files to scan. git itself decides which files are ignored."""
 
 from __future__ import annotations
 
@@ -15,22 +15,26 @@ from pathlib import Path
 from holdfast.client.scanning.text import text_of
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
-"""The largest file that is read."""
+"""The size of the largest file that is scanned."""
 
-_GIT = ("git", "-c", "core.fsmonitor=false")  # which would be a program that the scanned folder names
+_GIT = ("git", "-c", "core.fsmonitor=false")  # the scanned repository could set it to run a program
 
 
 @dataclass
 class Files:
-    """ignored: whether to look also at what git ignores. exclude: patterns of paths that are left out. left_out: why
-    files were, and how many."""
+    """The file selection of a scan.
+
+    ignored: also scan files that git ignores.
+    exclude: glob patterns of paths to skip.
+    left_out: the number of skipped files, by reason.
+    """
 
     ignored: bool = False
     exclude: Sequence[str] = ()
     left_out: Counter[str] = field(default_factory=Counter)
 
     def texts(self, root: Path) -> Iterator[tuple[Path, str]]:
-        """The files at or below a path that are text. Raises OSError when there is nothing at the path."""
+        """Yield each text file at or under a path, with its content. Raises OSError if the path does not exist."""
         root.stat()
         for path in [root] if not root.is_dir() else self._below(root):
             if any(fnmatchcase(path.as_posix(), pattern) or path.match(pattern) for pattern in self.exclude):
@@ -63,15 +67,15 @@ class Files:
         for name in names:
             path = folder / name
             if path.is_symlink():
-                continue  # what it leads to is looked at where it is
+                continue  # the target is scanned at its own location
             if path.is_dir():
-                yield from self._below(path)  # a repository within this one
+                yield from self._below(path)  # a nested repository
             else:
                 yield path
 
 
 def _listed_by_git(folder: Path) -> list[str] | None:
-    """What git has or would add; None without git. A folder that is in no repository may have a .gitignore as well."""
+    """Return the files that git tracks or would add, or None without git. Works outside a repository too."""
     if shutil.which("git") is None:
         return None
     listed = _git(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
@@ -85,7 +89,7 @@ def _listed_by_git(folder: Path) -> list[str] | None:
 
 
 def _git(folder: Path, *arguments: str) -> list[str] | None:
-    """The names that git prints, each once; None when it fails."""
+    """Run git and return the distinct names that it prints, or None if it fails."""
     ran = subprocess.run([*_GIT, *arguments], cwd=folder, capture_output=True, check=False)  # noqa: S603
     names = os.fsdecode(ran.stdout).split("\0") if ran.returncode == 0 else None
     return None if names is None else sorted({name for name in names if name})

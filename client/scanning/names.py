@@ -1,4 +1,4 @@
-"""Whether a name says that its value is a secret, and whether a value can be one. Pure."""
+"""Heuristics for whether a name indicates a secret and whether a value can be one. Does no I/O."""
 
 from __future__ import annotations
 
@@ -7,27 +7,27 @@ from functools import lru_cache
 
 VALUE_CHARS_MIN = 6
 
-_TELLING = re.compile(
+_SENSITIVE = re.compile(
     r"pass(?:word|wd|phrase|code)|pwd|secret|token|credential"
     r"|(?:api|auth|access|account|private|encryption|master|signing|shared|session|secure)[_.-]?key"
 )
 
-_ABOUT = re.compile(
+_DESCRIPTIVE = re.compile(
     r"(?:file|path|folder|endpoint|host|name|type|length|size|count|limit|policy|policies|expir[a-z]+|timeout|field|label"
     r"|prompt|placeholder|regex|pattern|help|hint|message|error|title|enabled|required|variable|header|version"
     r"|algorithm|format|prefix|suffix|scope|hash|digest|engine|manager|store|provider|class|description|rotation|reset"
     r"|strength|tokens|cidr|usage|mount|role|kind|(?:^|[_.-])(?:dir|url|uri|id|ttl|len|min|max|env|var|ref|arn|text))s?$"
 )
-"""What a name ends in that is about a secret and is none."""
+"""Suffixes of names that describe a secret rather than hold one."""
 
-_OPEN = re.compile(r"public|publishable|csrf|xsrf|tokeniz|secretary")
+_NOT_SECRET = re.compile(r"public|publishable|csrf|xsrf|tokeniz|secretary")
 
 _REFERENCE = re.compile(
     r"\$[\w{(]|%[\w(]|\{\{|\{[^{}]*\}$|<[^<>]*>$|[\[(]|!(?:vault|Ref|Sub|GetAtt|ImportValue|env|secret|include)\b"
     r"|@Microsoft\.KeyVault|ENC[\[(]|ref\+|vault:|arn:aws|op://|secret://|file:|env[:.]|process\.|os\.|https?://",
     re.IGNORECASE,
 )
-"""What a value begins with that says where the secret is."""
+"""Prefixes of values that refer to a secret stored elsewhere."""
 
 _TEMPLATE = re.compile(r"\$\{|\$\(|\{[A-Za-z_][\w.]*\}|\{\{")
 
@@ -45,14 +45,17 @@ _PATH = re.compile(r"(?:~|\.{1,2}|[A-Za-z]:)?(?:[/\\][A-Za-z.][\w.-]{0,40}){2,20
 
 @lru_cache(maxsize=10_000)
 def tells(name: str) -> bool:
-    """Whether a name says that its value is a secret."""
+    """Return whether a name indicates that its value is a secret."""
     plain = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name).lower()
-    return bool(_TELLING.search(plain)) and not _ABOUT.search(plain) and not _OPEN.search(plain)
+    return bool(_SENSITIVE.search(plain)) and not _DESCRIPTIVE.search(plain) and not _NOT_SECRET.search(plain)
 
 
 def can_be_secret(name: str, value: str, *, in_code: bool = False, word_ok: bool = True) -> bool:
-    """Whether a value can be what its name says: no reference to it, no placeholder, no word about it. in_code: whether
-    it stands in source code. word_ok: whether a password may be a mere word."""
+    """Return whether a value can be a secret, rather than a reference, a placeholder or a description.
+
+    in_code: the value is in source code.
+    word_ok: a plain word can be a password.
+    """
     word = value.strip()
     if word.startswith("-----BEGIN") and "PRIVATE KEY" in word:
         return True
@@ -71,13 +74,13 @@ def can_be_secret(name: str, value: str, *, in_code: bool = False, word_ok: bool
     if letters.isalpha():
         plain = letters.lower()
         if (
-            _TELLING.search(plain)
+            _SENSITIVE.search(plain)
             or plain in name.lower()
             or letters.istitle()
             or letters != word
             or not (password and word_ok)
         ):
             return False
-    if _SENTENCE.search(word):  # about it, unless it is meant to be one
+    if _SENTENCE.search(word):  # a description, unless it is a passphrase
         return "phrase" in name.lower() and not in_code
     return in_code or not _CODE.match(word)

@@ -1,4 +1,4 @@
-"""Strings that look random enough to be keys, whatever they are called."""
+"""Finds high-entropy strings, regardless of their names."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from holdfast.client.scanning.tokens import Spot
 
 BITS_MIN = 4.3
-"""Shannon's entropy of a character. 40 random characters of base64 have about 4.8, words and names below 4."""
+"""The minimum Shannon entropy per character. 40 random base64 characters have about 4.8; words have less than 4."""
 
 _QUOTED = re.compile(r"(?P<quote>[\"'`])(?P<value>[A-Za-z0-9+/_-]{32,128}={0,2})(?P=quote)")
 
@@ -18,13 +18,13 @@ _NO_KEY = re.compile(
     r"sha\d|integrity|hash|digest|checksum|fingerprint|commit|public|certificate|signature|etag|uuid|nonce|ssh-",
     re.IGNORECASE,
 )
-"""What stands in the line of a random string that is public."""
+"""Words on the same line that mark a random string as public."""
 
 _KNOWN = re.compile(r"abcdef|012345|uvwxyz|zyxwvu|example", re.IGNORECASE)
 
 
 def random_strings(text: str) -> Iterator[Spot]:
-    """Quoted strings of upper and lower case and digits, mixed as only randomness mixes them."""
+    """Yield quoted high-entropy strings that mix upper case, lower case and digits."""
     for match in _QUOTED.finditer(text):
         value = match["value"]
         mixed = (
@@ -44,5 +44,5 @@ def _bits(value: str) -> float:
 
 
 def _words(value: str) -> bool:
-    """Whether most of it is words, as in a path or an identifier."""
+    """Return whether much of the value consists of words, as in a path or an identifier."""
     return sum(map(len, re.findall(r"[A-Z]?[a-z]{4,}|[A-Z]{5,}", value))) > len(value) / 3

@@ -1,4 +1,4 @@
-"""The secrets in a text: where they are, what they are, and their values for whoever moves them."""
+"""Combines the detectors into findings: the location, kind and value of each secret in a text."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from holdfast.client.scanning.randomness import random_strings
 from holdfast.client.scanning.tokens import Spot, tokens
 
 ALLOWED = re.compile(r"holdfast:allow|gitleaks:allow|pragma: allowlist secret", re.IGNORECASE)
-"""Marks a line whose secrets are meant to be there, also as other scanners have it."""
+"""Comments that allow the secrets on a line, including those of other scanners."""
 
 _SHOWN_CHARS, _LONG = 4, 20
 
@@ -27,7 +27,7 @@ _CODE = frozenset({
     ".rst", ".scala", ".scss", ".sql", ".svelte", ".svg", ".swift", ".tex", ".ts", ".tsx", ".vb", ".vue",
 })
 # fmt: on
-"""Where a word without quotes is a variable, or a word."""
+"""The suffixes of source code and prose, in which an unquoted word is not a value."""
 
 _LOCKS = frozenset(
     {
@@ -42,12 +42,12 @@ _LOCKS = frozenset(
         "yarn.lock",
     }
 )
-"""Files full of digests."""
+"""Lock files, which are full of hashes."""
 
 
 @dataclass(frozen=True)
 class Finding:
-    """A secret in a file. line, column: from 1. kind: what it is. name: what the file calls it; empty if nothing."""
+    """A secret in a file. `line` and `column` start at 1. `name` is its name in the file, or empty."""
 
     line: int
     column: int
@@ -57,12 +57,12 @@ class Finding:
 
     @property
     def masked(self) -> str:
-        """The value for people's eyes: the beginning of a long one, and nothing of a short one."""
+        """The value for display: the first characters of a long value, and nothing of a short one."""
         return f"{self.value[:_SHOWN_CHARS]}****" if len(self.value) >= _LONG else "****"
 
 
 def findings(text: str, file: str) -> list[Finding]:
-    """The secrets in the text of a file, in their order. file: its name, which shows what it is."""
+    """Return the secrets in a file's text, in order. The file name selects the detectors."""
     name = PurePath(file.replace("\\", "/")).name.lower()
     in_code = PurePath(name).suffix in _CODE
     spots = [*tokens(text)]
@@ -72,7 +72,7 @@ def findings(text: str, file: str) -> list[Finding]:
         spots += random_strings(text)
     lines = [0, *(match.end() for match in re.finditer("\n", text))]
     found = []
-    for spot in _apart(spots):
+    for spot in _merge_overlaps(spots):
         line = bisect_right(lines, spot.start)
         begin = lines[line - 1]
         end = lines[line] if line < len(lines) else len(text)
@@ -83,7 +83,7 @@ def findings(text: str, file: str) -> list[Finding]:
 
 
 def by_name(found: Sequence[Finding]) -> Mapping[str, str]:
-    """The values as one secret's data: each under what its file calls it, or what it is."""
+    """Return the findings as secret data, keyed by name or else by kind."""
     data: dict[str, str] = {}
     for finding in found:
         name = finding.name or finding.kind.replace(" ", "_")
@@ -92,8 +92,8 @@ def by_name(found: Sequence[Finding]) -> Mapping[str, str]:
     return data
 
 
-def _apart(spots: Sequence[Spot]) -> Iterator[Spot]:
-    """Each secret once, as the most telling kind, which comes first, with the name that another one knows."""
+def _merge_overlaps(spots: Sequence[Spot]) -> Iterator[Spot]:
+    """Merge overlapping matches. The first, most specific kind wins, and takes a name from the others."""
     chosen: list[Spot] = []
     for spot in spots:
         same = next((n for n, other in enumerate(chosen) if spot.start < other.end and other.start < spot.end), None)
@@ -105,7 +105,7 @@ def _apart(spots: Sequence[Spot]) -> Iterator[Spot]:
 
 
 def _unescaped(text: str, spot: Spot) -> str:
-    """The value without the escapes that a string in double quotes has."""
+    """Return the value with the escapes of a double-quoted string resolved."""
     value = text[spot.start : spot.end]
     if "\\" in value and (spot.kind == "private key" or text[spot.start - 1 : spot.start] == '"'):
         try:

@@ -1,4 +1,4 @@
-"""Secrets that are known by their form: tokens with a prefix of their own, private keys, passwords in addresses."""
+"""Finds secrets by their format: prefixed tokens, private keys, and passwords in URLs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from holdfast.client.scanning.names import can_be_secret
 
 
 class Spot(NamedTuple):
-    """Where in a text a secret is, and what it is. name: what the text calls it; empty if nothing."""
+    """The location and kind of a secret in a text. `name` is its name in the text, or empty."""
 
     start: int
     end: int
@@ -42,12 +42,12 @@ _FORMS: Sequence[tuple[str, Sequence[str], str]] = (
     ("age key", ("AGE-SECRET-KEY-",), r"AGE-SECRET-KEY-1[A-Z0-9]{58}"),
     ("JSON Web Token", ("eyJ",), r"eyJ[\w-]{10,4000}\.eyJ[\w-]{10,8000}\.[\w-]{16,2000}"),
 )
-"""What a token is, what is looked for first because that is quick, and its form."""
+"""Each token's kind, substrings used as a fast prefilter, and pattern."""
 
 _TOKENS = [(kind, begins, re.compile(rf"{form}(?![A-Za-z0-9_+=-])", re.ASCII)) for kind, begins, form in _FORMS]
 
 _BEFORE = re.compile(r"[A-Za-z0-9_/+.-]")
-"""What stands before a token only if it is none. Not part of the forms, which are searched by their first letters."""
+"""Characters that cannot precede a token. Checked separately, so that each pattern starts with a literal."""
 
 _PRIVATE_KEY = re.compile(
     r"-----BEGIN (?P<type>[A-Z0-9 ]{0,40}PRIVATE KEY(?: BLOCK)?)-----"
@@ -60,14 +60,14 @@ _PASSWORD_IN_ADDRESS = re.compile(
 
 
 def tokens(text: str) -> Iterator[Spot]:
-    """Everything that is known by its form to be a secret."""
+    """Yield everything whose format identifies it as a secret."""
     for match in _PRIVATE_KEY.finditer(text):
         yield Spot(match.start(), match.end(), "private key")
     for kind, begins, form in _TOKENS:
         if any(begin in text for begin in begins):
             for match in form.finditer(text):
                 apart = not _BEFORE.match(text, match.start() - 1) if match.start() else True
-                if apart and "EXAMPLE" not in match[0]:  # as in the documents of AWS
+                if apart and "EXAMPLE" not in match[0]:  # as in AWS's documentation
                     yield Spot(match.start(), match.end(), kind)
     for match in _PASSWORD_IN_ADDRESS.finditer(text):
         if can_be_secret("password", match["password"]):

@@ -39,7 +39,7 @@ def test_secrets_arrive_with_versions_tags_and_times(holdfast: Holdfast, vault: 
 
     report = holdfast(f"migrate azure -source={vault.address} -to=secret/azure")
     assert "site: it belongs to a certificate" in report
-    assert "db: copied: 1 deleted or disabled in the source came without data" in report
+    assert "db: copied: versions without data, because they are deleted or disabled in the source: 1" in report
     assert "the target matches the source" in report
     found = holdfast.json("kv get secret/azure/db")["data"]
     assert (found["data"], found["metadata"]["version"]) == ({"value": "plain"}, 3)

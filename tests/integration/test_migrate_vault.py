@@ -79,7 +79,9 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     assert "vault write transit/keys/closed/config exportable=true" in report
     assert "write auth/userpass/users/NAME password=-" in report
     assert "write -f auth/machines/role/NAME/secret-id" in report
-    assert "secret/web/db: copied: 1 deleted or disabled in the source came without data" in report
+    assert (
+        "secret/web/db: copied: versions without data, because they are deleted or disabled in the source: 1" in report
+    )
 
     theirs = kv.read_secret_metadata("web/db")["data"]
     ours = moving.json("read secret/metadata/web/db")["data"]
@@ -221,7 +223,7 @@ def test_a_token_for_one_mount_of_the_target_is_enough(moving: Holdfast, vault: 
     token = moving("token create -field=token -policy=importer")
     told = moving("migrate vault -path=secret/theirs -to=theirs/kv", HOLDFAST_TOKEN=token)
     assert "the target matches the source" in told
-    assert "no mount" in moving("migrate vault -path=secret/theirs -to=secret/theirs", HOLDFAST_TOKEN=token, code=2)
+    assert "no KV mount" in moving("migrate vault -path=secret/theirs -to=secret/theirs", HOLDFAST_TOKEN=token, code=2)
 
 
 def test_namespaces_come_along(running: Running, holdfast: Holdfast) -> None:

@@ -56,7 +56,7 @@ def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(producti
     done = hold(production, tmp_path, "isolation", stdin=script)
     assert done.returncode == 0, done.stderr
     assert "plain client: 2" in done.stderr
-    assert "showed a certificate that the CA in use did not sign" in done.stderr
+    assert "presented a certificate that the configured CA did not sign" in done.stderr
     assert "KNOWN" not in done.stderr
     assert "Until what refuses is found:\n\n  holdfast network-rule report" in done.stderr
 

@@ -23,5 +23,5 @@ def test_the_port_that_is_taken_is_named_and_no_other(tmp_path: Path) -> None:
         port = cluster.nodes[1].metrics_port
         with socket.create_server((LOOPBACK, port)):
             cluster.start()
-            with pytest.raises(PortTaken, match=f"^node-2 cannot start: another program has port {port}$"):
+            with pytest.raises(PortTaken, match=f"^node-2 cannot start: port {port} is in use$"):
                 cluster.wait_listening(metrics=True)

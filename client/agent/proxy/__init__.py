@@ -1,1 +1,1 @@
-"""The agent as a proxy: programs on this machine ask it as they would ask Vault, and need no token of their own."""
+"""The agent's API proxy. Local programs use it as they would use Vault, and need no token of their own."""

@@ -1,9 +1,8 @@
-"""Leased secrets and tokens that the proxy has given out: whoever asks the same gets the same, for as long as it can be
-renewed.
+"""The proxy's cache of leased secrets and tokens. Identical requests get the same response while it can be renewed.
 
-Kept is what Vault's agent keeps: what can be renewed and belongs to a token that is known here. Those are the agent's
-own and the ones created through the proxy. A secret without a lease is never kept, nor is an answer that is wrapped.
-What is kept ends with the token that it belongs to.
+As in Vault Agent, a response is cached only if it is renewable and belongs to a known token: the agent's own, or one
+created through the proxy. Secrets without a lease and wrapped responses are never cached. An entry is evicted together
+with the token that owns it.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ from holdfast.client.renewal import RENEW_AT
 log = logging.getLogger("holdfast.agent")
 
 KEPT_MAX = 10_000
-"""How many answers are kept; what comes beyond that is passed on as it is."""
+"""The maximum number of cached responses. Further responses are passed through uncached."""
 
 WAIT_S = 60.0
-"""How long a request waits for the same one of somebody else, and the longest time without a look at the clock."""
+"""How long a request waits for an identical one in flight, and the longest the renewal thread sleeps."""
 
-_ASIDE = frozenset(("x-vault-index", "x-vault-forward", "x-vault-inconsistent"))
-"""Headers that change no answer."""
+_IGNORED_HEADERS = frozenset(("x-vault-index", "x-vault-forward", "x-vault-inconsistent"))
+"""Headers that do not affect the response, and so are not part of the cache key."""
 
 _CAN_BE_RENEWED = re.compile(rb'"renewable"\s*:\s*true')
 
@@ -45,8 +44,14 @@ _RENEWAL = re.compile(r"/v1/(?:[^/]+/)*?(?:auth/token|sys|sys/leases)/renew(?:-s
 
 @dataclass
 class _CachedLease:
-    """owner: the token that it ends with; "" for none. token, accessor: what was created, if it is a token.
-    lease_id: else, within `namespace`. duration_s: what it was given for. due_s: when to renew it, by the clock."""
+    """A cached lease or token.
+
+    owner: the token whose revocation also revokes this entry; "" for none.
+    token, accessor: set if the entry is a token.
+    lease_id: set if the entry is a lease in `namespace`.
+    duration_s: the original TTL.
+    due_s: the clock time of the next renewal.
+    """
 
     request: Request
     answer: Answer
@@ -61,44 +66,48 @@ class _CachedLease:
     ends_s: float = 0
 
     def last(self, now_s: float, duration_s: float) -> None:
-        """It holds for so long from now on."""
+        """Set the renewal and expiry times for a TTL that starts now."""
         self.due_s, self.ends_s = now_s + duration_s * RENEW_AT, now_s + duration_s
 
 
 class CachedAnswer(NamedTuple):
-    """age_s: how long ago the cluster gave it; None when it has just done so."""
+    """A response and its age in the cache. `age_s` is None for a cache miss."""
 
     answer: Answer
     age_s: float | None = None
 
 
 class LeaseCache:
-    """See the module. send: asks the cluster; raises Unreachable. own: the agent's token, where it lends it. clock: in
-    seconds."""
+    """Caches and renews leased responses.
+
+    send: sends a request to the cluster; raises Unreachable.
+    own: returns the agent's token, if the proxy uses it for requests.
+    clock: returns seconds.
+    """
 
     def __init__(self, send: Callable[[Request], Answer], own: Callable[[], str], clock: Callable[[], float]) -> None:
         self._send = send
         self._own = own
         self._clock = clock
         self._lock = threading.Lock()
-        self._kept: dict[bytes, _CachedLease] = {}
-        self._under_way: dict[bytes, threading.Event] = {}
-        self._news = threading.Event()
+        self._entries: dict[bytes, _CachedLease] = {}
+        self._in_flight: dict[bytes, threading.Event] = {}
+        self._wakeup = threading.Event()
         self._renewing: threading.Thread | None = None
         self._closed = threading.Event()
 
     def ask(self, request: Request) -> CachedAnswer:
-        """The answer to a request. Of those who ask the same, one asks the cluster first. Raises Unreachable."""
+        """Return a cached or fresh response. Identical concurrent requests wait for the first. Raises Unreachable."""
         key, done = _key(request), threading.Event()
         with self._lock:
-            if (found := self._found(key)) is not None:
-                return found
-            before = self._under_way.setdefault(key, done)
+            if (cached := self._lookup(key)) is not None:
+                return cached
+            before = self._in_flight.setdefault(key, done)
         if before is not done:
             before.wait(WAIT_S)
             with self._lock:
-                if (found := self._found(key)) is not None:
-                    return found
+                if (cached := self._lookup(key)) is not None:
+                    return cached
         try:
             answer = self._send(request)
             if answer.status < 300:
@@ -107,16 +116,15 @@ class LeaseCache:
         finally:
             if before is done:
                 with self._lock:
-                    del self._under_way[key]
+                    del self._in_flight[key]
                 done.set()
 
     def forget(
         self, *, token: str = "", accessor: str = "", lease_id: str = "", path: str = "", namespace: str | None = None
     ) -> None:
-        """Keep no longer what was given for a token, by a lease, or below a path (as it was asked for); without any,
-        nothing. namespace: None for all."""
+        """Evict the entries of a token, an accessor, a lease or a request path prefix. `namespace` None means all."""
 
-        def meant(one: _CachedLease) -> bool:
+        def matches(one: _CachedLease) -> bool:
             if path and one.request.path.startswith(path):
                 return namespace is None or one.request.namespace == namespace
             return bool(
@@ -125,81 +133,81 @@ class LeaseCache:
                 or (lease_id and one.lease_id == lease_id and namespace in (None, one.namespace))
             )
 
-        self._drop(meant)
+        self._drop(matches)
 
     def forget_all(self) -> None:
-        """Keep nothing."""
+        """Evict every entry."""
         self._drop(lambda _: True)
 
     def renew(self) -> None:
-        """Renew what is due, and forget what cannot be. This happens by itself, in a thread."""
+        """Renew the entries that are due, and evict those that cannot be renewed. A background thread calls this."""
         with self._lock:
-            due = [(key, one) for key, one in self._kept.items() if one.due_s <= self._clock()]
+            due = [(key, one) for key, one in self._entries.items() if one.due_s <= self._clock()]
         for key, one in due:
-            if self._closed.is_set() or self._renewed(one):
+            if self._closed.is_set() or self._renew_entry(one):
                 continue
             with self._lock:
-                self._kept.pop(key, None)
+                self._entries.pop(key, None)
             self.forget(token=one.token)
 
     def close(self) -> None:
-        """Renew nothing more."""
+        """Stop renewing."""
         self._closed.set()
-        self._news.set()
+        self._wakeup.set()
 
-    # --- what is kept
+    # --- caching
 
-    def _found(self, key: bytes) -> CachedAnswer | None:
-        kept, now = self._kept.get(key), self._clock()
-        return None if kept is None or now >= kept.ends_s else CachedAnswer(kept.answer, now - kept.at_s)
+    def _lookup(self, key: bytes) -> CachedAnswer | None:
+        entry, now = self._entries.get(key), self._clock()
+        return None if entry is None or now >= entry.ends_s else CachedAnswer(entry.answer, now - entry.at_s)
 
     def _consider(self, key: bytes, request: Request, answer: Answer) -> None:
-        """Keep it, if it is to be kept; or end what it has revoked."""
+        """Cache the response if it is cacheable, or evict what the request revoked."""
         if (match := _REVOCATION.fullmatch(request.path)) and request.method in ("POST", "PUT", "DELETE"):
             self._revoked(match, request)
             return
         if not isinstance(answer.body, bytes) or not _CAN_BE_RENEWED.search(answer.body):
             return
         if _RENEWAL.fullmatch(request.path):
-            return  # who asks for one again wants another one
-        found = _object(answer.body)
-        auth, now = found.get("auth") or {}, self._clock()
-        if found.get("lease_id") and found.get("renewable"):
-            lease_id = str(found["lease_id"])
-            kept = _CachedLease(request, answer, now, request.token, _namespace(request, lease_id), lease_id=lease_id)
-            kept.duration_s = float(found.get("lease_duration") or 0)
+            return  # each renewal request must reach the cluster
+        body = _object(answer.body)
+        auth, now = body.get("auth") or {}, self._clock()
+        if body.get("lease_id") and body.get("renewable"):
+            lease_id = str(body["lease_id"])
+            entry = _CachedLease(request, answer, now, request.token, _namespace(request, lease_id), lease_id=lease_id)
+            entry.duration_s = float(body.get("lease_duration") or 0)
         elif auth.get("client_token") and auth.get("renewable"):
-            kept = _CachedLease(
+            entry = _CachedLease(
                 request, answer, now, "" if auth.get("orphan") else request.token, _namespace(request, "auth/")
             )
-            kept.token, kept.accessor = str(auth["client_token"]), str(auth.get("accessor", ""))
-            kept.duration_s = float(auth.get("lease_duration") or 0)
+            entry.token, entry.accessor = str(auth["client_token"]), str(auth.get("accessor", ""))
+            entry.duration_s = float(auth.get("lease_duration") or 0)
         else:
             return
-        kept.last(now, kept.duration_s)
+        entry.last(now, entry.duration_s)
         with self._lock:
-            if (kept.owner or kept.lease_id) and not self._knows(kept.owner):
+            if (entry.owner or entry.lease_id) and not self._knows(entry.owner):
                 return
-            if len(self._kept) >= KEPT_MAX or self._closed.is_set():
+            if len(self._entries) >= KEPT_MAX or self._closed.is_set():
                 return
-            self._kept[key if key not in self._kept else secrets.token_bytes(32)] = kept
+            self._entries[key if key not in self._entries else secrets.token_bytes(32)] = entry
             if self._renewing is None:
                 self._renewing = threading.Thread(target=self._renew_all, daemon=True)
                 self._renewing.start()
-        self._news.set()
+        self._wakeup.set()
 
     def _knows(self, token: str) -> bool:
-        return bool(token) and (token == self._own() or any(one.token == token for one in self._kept.values()))
+        return bool(token) and (token == self._own() or any(one.token == token for one in self._entries.values()))
 
-    def _drop(self, meant: Callable[[_CachedLease], bool]) -> None:
-        """Keep some no longer, nor what belongs to them."""
+    def _drop(self, matches: Callable[[_CachedLease], bool]) -> None:
+        """Evict the matching entries and, recursively, the entries that they own."""
         with self._lock:
-            while gone := [key for key, one in self._kept.items() if meant(one)]:
-                tokens = {self._kept.pop(key).token for key in gone} - {""}
-                meant = lambda one, tokens=tokens: one.owner in tokens  # type: ignore[misc]  # noqa: E731
+            while gone := [key for key, one in self._entries.items() if matches(one)]:
+                tokens = {self._entries.pop(key).token for key in gone} - {""}
+                matches = lambda one, tokens=tokens: one.owner in tokens  # type: ignore[misc]  # noqa: E731
 
     def _revoked(self, match: re.Match[str], request: Request) -> None:
-        """Somebody has ended tokens or leases through the proxy."""
+        """Evict the tokens or leases that a proxied request revoked."""
         body, ending = _object(request.body), match["ending"]
         namespace = "/".join(part for part in (request.namespace, match["namespace"].strip("/")) if part)
         if ending == "revoke-self":
@@ -209,9 +217,9 @@ class LeaseCache:
         elif ending == "revoke-orphan":
             ended = str(body.get("token", ""))
             with self._lock:
-                for one in self._kept.values():
+                for one in self._entries.values():
                     if one.token and one.owner == ended:
-                        one.owner = ""  # they live on
+                        one.owner = ""  # child tokens become orphans
             self.forget(token=ended)
         elif ending:
             self.forget(token=str(body.get("token", "")))
@@ -222,50 +230,50 @@ class LeaseCache:
                 lambda one: one.namespace == namespace and bool(one.lease_id) and one.lease_id.startswith(prefix)
             )
 
-    # --- renewing it
+    # --- renewal
 
     def _renew_all(self) -> None:
         while not self._closed.is_set():
-            self._news.clear()
+            self._wakeup.clear()
             self.renew()
             with self._lock:
-                next_s = min((one.due_s for one in self._kept.values()), default=self._clock() + WAIT_S)
-            self._news.wait(max(0.0, min(next_s - self._clock(), WAIT_S)))
+                next_s = min((one.due_s for one in self._entries.values()), default=self._clock() + WAIT_S)
+            self._wakeup.wait(max(0.0, min(next_s - self._clock(), WAIT_S)))
 
-    def _renewed(self, one: _CachedLease) -> bool:
-        """Have it live longer; whether that was possible and worth it."""
+    def _renew_entry(self, one: _CachedLease) -> bool:
+        """Renew an entry. Return False if it cannot be renewed for at least half its original TTL."""
         path, data, token = "sys/leases/renew", {"lease_id": one.lease_id}, one.request.token
         if one.token:
             path, data, token = "auth/token/renew-self", {}, one.token
         headers = (("Content-Type", "application/json"), ("X-Vault-Namespace", one.namespace))
-        asked = Request(
+        renewal = Request(
             "PUT", f"/v1/{path}", headers, json.dumps({**data, "increment": int(one.duration_s)}).encode(), token
         )
         try:
-            answer = self._send(asked)
+            answer = self._send(renewal)
         except Unreachable:
             answer = Answer(503)
         now = self._clock()
         if (answer.status >= 500 or answer.status == 429) and now + RETRY_S < one.ends_s:
-            one.due_s = now + RETRY_S  # it lives yet, and the cluster comes back
+            one.due_s = now + RETRY_S  # still valid: retry when the cluster is back
             return True
-        found = _object(answer.body) if answer.status == 200 else {}
-        duration_s = float((found.get("auth") or found).get("lease_duration", 0))
+        body = _object(answer.body) if answer.status == 200 else {}
+        duration_s = float((body.get("auth") or body).get("lease_duration", 0))
         if duration_s < one.duration_s / 2:
-            return False  # it has ended, or nears the longest that it may live
+            return False  # expired, or near its maximum TTL
         one.last(now, duration_s)
         return True
 
 
 def _key(request: Request) -> bytes:
-    """The same for requests that ask the same as the same."""
-    headers = sorted((name.lower(), value) for name, value in request.headers if name.lower() not in _ASIDE)
-    asked = json.dumps([request.method, request.target, headers, request.token]).encode()
-    return hashlib.sha256(b"%d %b%b" % (len(asked), asked, request.body)).digest()
+    """Return the cache key, which covers the method, target, headers, token and body."""
+    headers = sorted((name.lower(), value) for name, value in request.headers if name.lower() not in _IGNORED_HEADERS)
+    encoded = json.dumps([request.method, request.target, headers, request.token]).encode()
+    return hashlib.sha256(b"%d %b%b" % (len(encoded), encoded, request.body)).digest()
 
 
 def _namespace(request: Request, inner: str) -> str:
-    """Where something is whose name within its namespace begins like the path that was asked for."""
+    """Return the namespace of a lease or token from the request's header and path prefix."""
     path = request.path.removeprefix("/v1/")
     mount = inner.partition("/")[0] + "/"
     before = "" if path.startswith(mount) else path.partition(f"/{mount}")[0]

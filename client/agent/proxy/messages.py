@@ -1,4 +1,4 @@
-"""What passes through the proxy."""
+"""The HTTP requests and responses that pass through the proxy."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ Headers = tuple[tuple[str, str], ...]
 
 
 def header(headers: Headers, name: str) -> str:
-    """The first of a name (in lower case); "" for none."""
+    """Return the first header with this lower-case name, or ""."""
     return next((value for one, value in headers if one.lower() == name), "")
 
 
 @dataclass(frozen=True)
 class Request:
-    """target: path and query, as they came. token: as whom it is asked; "" for nobody."""
+    """An HTTP request. `target` is the raw path and query. `token` is the client token, or "" for none."""
 
     method: str
     target: str
@@ -26,27 +26,27 @@ class Request:
 
     @property
     def path(self) -> str:
-        """Without the query."""
+        """The path without the query string."""
         return self.target.partition("?")[0]
 
     @property
     def namespace(self) -> str:
-        """The one that a header names; a path may name a further one."""
+        """The namespace in the request's header. The path may add a further one."""
         return header(self.headers, "x-vault-namespace").strip("/")
 
 
 @dataclass(frozen=True)
 class Answer:
-    """body: whole, or in pieces where it is long or has no known end."""
+    """An HTTP response. `body` is an iterable of chunks if it is long or of unknown length."""
 
     status: int
     headers: Headers = field(default=(), repr=False)
     body: bytes | Iterable[bytes] = field(default=b"", repr=False)
 
     def with_headers(self, *more: tuple[str, str]) -> Self:
-        """The same with further headers."""
+        """Return a copy with additional headers."""
         return replace(self, headers=(*self.headers, *more))
 
 
 class Unreachable(Exception):
-    """No node has answered. It says why, in words for whoever asked."""
+    """No node responded. The message is shown to the proxy's client."""

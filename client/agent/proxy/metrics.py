@@ -1,4 +1,4 @@
-"""What the agent has done, in numbers, as `/agent/v1/metrics` shows them: by the names that Vault's agent has."""
+"""The agent's counters for `/agent/v1/metrics`, under Vault Agent's names."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ _NAMES = (
 
 
 class Metrics:
-    """Counts since the start. Safe to share between threads."""
+    """Thread-safe counters since the agent started."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._counts = Counter(dict.fromkeys(_NAMES, 0))
 
     def count(self, name: str) -> None:
-        """One more."""
+        """Increment a counter."""
         with self._lock:
             self._counts[name] += 1
 
     def as_json(self, now: datetime, *, authenticated: bool) -> bytes:
-        """In the form of Vault's."""
+        """Return the metrics in Vault's JSON format."""
         counters = [
             {"Name": f"vault.agent.{name}", "Count": count, "Sum": count, "Labels": {}} for name, count in self._now()
         ]
@@ -34,7 +34,7 @@ class Metrics:
         return json.dumps({**shown, "Counters": counters, "Samples": []}).encode()
 
     def as_text(self, *, authenticated: bool) -> bytes:
-        """In the form of Prometheus."""
+        """Return the metrics in the Prometheus text format."""
         lines = ["# TYPE vault_agent_authenticated gauge", f"vault_agent_authenticated {int(authenticated)}"]
         for name, count in self._now():
             flat = f"vault_agent_{name.replace('.', '_')}"

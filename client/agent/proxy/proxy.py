@@ -1,4 +1,4 @@
-"""What the agent does for those who ask it: it lends its token, keeps what has a lease, and asks the cluster."""
+"""The proxy's request handling: adds the auto-auth token, caches leases, and forwards to the cluster."""
 
 from __future__ import annotations
 
@@ -26,8 +26,12 @@ _LOOKUPS = ("/v1/auth/token/lookup-self", "/v1/auth/token/renew-self", "/v1/auth
 
 
 class Proxy:
-    """See the module. own: the agent's token, "" while it has none. ended: called when a node says that it has ended.
-    quits: called when somebody wants the agent to end. Raises LocalError when it cannot listen."""
+    """The API proxy. Raises LocalError if it cannot listen.
+
+    own: returns the agent's token, or "" while it has none.
+    ended: called when a node reports that this token is invalid.
+    quits: called when a client requests that the agent exit.
+    """
 
     def __init__(
         self, settings: Proxying, config: ClientConfig, *, own: Callable[[], str], ended: Callable[[], None],
@@ -40,7 +44,7 @@ class Proxy:
         self._quits = quits
         self._namespace = config.namespace if settings.prepends else ""
         self._nodes = Nodes(config)
-        self._kept = LeaseCache(self._nodes.send, self._own, elapsed_s) if settings.keeps else None
+        self._cache = LeaseCache(self._nodes.send, self._own, elapsed_s) if settings.keeps else None
         self.metrics = Metrics()
         self._listeners: list[Listener] = []
         try:
@@ -49,7 +53,7 @@ class Proxy:
                 log.info("listening on %s", at)
                 if settings.lends is not Lends.NEVER and _is_open(at):
                     log.warning(
-                        "whoever reaches %s has the agent's rights: give tls_client_ca_file and"
+                        "anyone who can reach %s can use the agent's token: set tls_client_ca_file and"
                         " tls_require_and_verify_client_cert, or listen on 127.0.0.1",
                         at,
                     )
@@ -58,11 +62,11 @@ class Proxy:
             raise
 
     def serve(self, request: Request, at: Listening) -> Answer:
-        """The answer to a request that came to a listener. Raises Unreachable."""
+        """Handle a request from a listener. Raises Unreachable."""
         if request.path == "/agent/v1/metrics":
-            return self._shown(request)
+            return self._serve_metrics(request)
         if at.metrics_only:
-            return _NOT_HERE
+            return _NOT_FOUND
         if request.path == "/agent/v1/cache-clear":
             return self._clear(request)
         if request.path == "/agent/v1/quit":
@@ -71,28 +75,28 @@ class Proxy:
             "true"
         ]:
             return refusal(412, 'missing "X-Vault-Request" header')
-        return self._passed_on(self._with_token(self._within(request)))
+        return self._forward(self._with_token(self._prefix_namespace(request)))
 
     def reload(self) -> None:
-        """Read the listeners' certificates again. Raises LocalError."""
+        """Reload the listeners' certificates. Raises LocalError."""
         for listener in self._listeners:
             listener.reload()
 
     def close(self) -> None:
-        """Listen no more. What was kept is forgotten, and lives on in the cluster until it ends."""
+        """Stop listening and drop the cache. Cached leases stay valid in the cluster until they expire."""
         closing = [threading.Thread(target=listener.close) for listener in self._listeners]
         for thread in closing:
             thread.start()
         for thread in closing:
-            thread.join()  # together, for each takes a moment
-        if self._kept is not None:
-            self._kept.close()
+            thread.join()  # in parallel, because each takes a moment
+        if self._cache is not None:
+            self._cache.close()
         self._nodes.close()
 
-    # --- what is passed on
+    # --- forwarded requests
 
-    def _within(self, request: Request) -> Request:
-        """With the agent's namespace before that of the request."""
+    def _prefix_namespace(self, request: Request) -> Request:
+        """Prefix the request's namespace with the agent's."""
         if not self._namespace:
             return request
         namespace = f"{self._namespace}/{request.namespace}".rstrip("/")
@@ -107,28 +111,28 @@ class Proxy:
             return replace(request, headers=others, token=self._own())
         return replace(request, token=self._own()) if lends is Lends.MISSING and not brings else request
 
-    def _passed_on(self, request: Request) -> Answer:
+    def _forward(self, request: Request) -> Answer:
         try:
-            given = CachedAnswer(self._nodes.send(request)) if self._kept is None else self._kept.ask(request)
+            given = CachedAnswer(self._nodes.send(request)) if self._cache is None else self._cache.ask(request)
         except Unreachable:
             self.metrics.count("proxy.error")
             raise
         answer = given.answer
         if answer.status >= 400:
             self.metrics.count("proxy.client_error")
-            if answer.status == 403 and request.token and request.token == self._own() and _says_ended(answer):
+            if answer.status == 403 and request.token and request.token == self._own() and _is_invalid_token(answer):
                 self._ended()
             return answer
         self.metrics.count("proxy.success")
-        answer = self._without_own(request, answer)
+        answer = self._redact_agent_token(request, answer)
         if given.age_s is None:
             self.metrics.count("cache.miss")
             return answer.with_headers(("X-Cache", "MISS"))
         self.metrics.count("cache.hit")
         return answer.with_headers(("X-Cache", "HIT"), ("Age", f"{given.age_s:.0f}"))
 
-    def _without_own(self, request: Request, answer: Answer) -> Answer:
-        """Programs use the agent's token and do not get it: what describes it leaves out the token and its accessor."""
+    def _redact_agent_token(self, request: Request, answer: Answer) -> Answer:
+        """Remove the agent's token and accessor from a lookup or renewal response. Clients must not see them."""
         if (
             request.path not in _LOOKUPS
             or answer.status != 200
@@ -148,9 +152,9 @@ class Proxy:
             found["auth"] = {**auth, "client_token": "", "accessor": ""}
         return replace(answer, body=json.dumps(found).encode() + b"\n")
 
-    # --- what the agent answers itself
+    # --- the agent's own endpoints
 
-    def _shown(self, request: Request) -> Answer:
+    def _serve_metrics(self, request: Request) -> Answer:
         if request.method != "GET":
             return refusal(405)
         form = dict(parse_qsl(request.target.partition("?")[2])).get("format", "")
@@ -160,25 +164,25 @@ class Proxy:
             kind = "text/plain; version=0.0.4; charset=utf-8"
             return Answer(200, (("Content-Type", kind),), self.metrics.as_text(authenticated=logged_in))
         if form:
-            return refusal(400, 'format must be "prometheus", or left away for JSON')
+            return refusal(400, 'format must be "prometheus", or omitted for JSON')
         return Answer(200, _JSON, self.metrics.as_json(datetime.now(UTC), authenticated=logged_in))
 
     def _clear(self, request: Request) -> Answer:
         """`{"type": "all" | "request_path" | "token" | "token_accessor" | "lease", "value": ..., "namespace": ...}`"""
-        if self._kept is None or request.method not in ("POST", "PUT"):
+        if self._cache is None or request.method not in ("POST", "PUT"):
             return Answer(200)
-        asked = _object(request.body)  # without a type where it is none
+        asked = _object(request.body)  # an invalid body yields no type
         kind, value = str(asked.get("type", "")), str(asked.get("value", ""))
         if kind == "all":
-            self._kept.forget_all()
+            self._cache.forget_all()
         elif kind not in _CLEARED:
             return refusal(400, f"type must be all, {', '.join(_CLEARED)}")
         elif not value:
-            return refusal(500, f"value is missing: the {kind} whose answers are to be forgotten")
+            return refusal(500, f"value is required: the {kind} whose cache entries to evict")
         elif kind == "request_path":
-            self._kept.forget(path=value, namespace=str(asked.get("namespace", "")).strip("/").removesuffix("root"))
+            self._cache.forget(path=value, namespace=str(asked.get("namespace", "")).strip("/").removesuffix("root"))
         else:
-            self._kept.forget(**{_CLEARED[kind]: value})
+            self._cache.forget(**{_CLEARED[kind]: value})
         return Answer(200)
 
     def _quit(self, request: Request, at: Listening) -> Answer:
@@ -186,7 +190,7 @@ class Proxy:
             return Answer(404)
         if request.method != "POST":
             return Answer(405)
-        threading.Timer(QUIT_AFTER_S, self._quits).start()  # once this answer has left
+        threading.Timer(QUIT_AFTER_S, self._quits).start()  # after this response is sent
         return Answer(200)
 
 
@@ -194,17 +198,17 @@ QUIT_AFTER_S = 0.1
 
 _CLEARED = {"request_path": "path", "token": "token", "token_accessor": "accessor", "lease": "lease_id"}
 _JSON = (("Content-Type", "application/json"),)
-_NOT_HERE = Answer(404, (("Content-Type", "text/plain; charset=utf-8"),), b"404 page not found\n")
+_NOT_FOUND = Answer(404, (("Content-Type", "text/plain; charset=utf-8"),), b"404 page not found\n")
 
 
 def _is_open(at: Listening) -> bool:
-    """Whether other machines can ask without showing who they are."""
+    """Return whether other machines can use the listener without a client certificate."""
     verifies = at.tls is not None and bool(at.tls.client_ca_file)
     return not (at.path or at.metrics_only or verifies or is_loopback(at.host))
 
 
-def _says_ended(answer: Answer) -> bool:
-    """By the words that stand for it in Vault's API."""
+def _is_invalid_token(answer: Answer) -> bool:
+    """Return whether the response contains Vault's "invalid token" error."""
     return isinstance(answer.body, bytes) and b"invalid token" in answer.body
 
 

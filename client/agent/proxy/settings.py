@@ -1,4 +1,4 @@
-"""Where the agent listens and what it does for those who ask: the blocks `listener`, `api_proxy` and `cache`. Pure."""
+"""The proxy's settings: the `listener`, `api_proxy` and `cache` blocks. Does no I/O."""
 
 from __future__ import annotations
 
@@ -13,19 +13,22 @@ from holdfast.client.agent.blocks import Block, Wrong, boolean, mode, text
 
 
 class Lends(Enum):
-    """Whose requests get the agent's token."""
+    """Which requests get the agent's token (`use_auto_auth_token`)."""
 
     NEVER = "never"
     MISSING = "missing"
-    """Those that bring none."""
+    """Requests without a token."""
     ALWAYS = "always"
-    """All, also in place of their own."""
+    """All requests, replacing any token of their own."""
 
 
 @dataclass(frozen=True)
 class ServerTls:
-    """What a listener shows and wants. minimum, maximum: "tls12" or "tls13". client_ca_file: whose clients may connect;
-    "" for all."""
+    """A listener's TLS settings.
+
+    client_ca_file: the CA of required client certificates; "" if none is required.
+    minimum, maximum: "tls12" or "tls13".
+    """
 
     cert_file: str
     key_file: str
@@ -36,9 +39,15 @@ class ServerTls:
 
 @dataclass(frozen=True)
 class Listening:
-    """One listener. host, port: or path, of a socket of the file system, with its mode and owner. tls: None for plain
-    text. metrics_only: whether it serves nothing else. needs_header: whether requests need the header X-Vault-Request.
-    quits: whether who asks for it can end the agent."""
+    """One listener.
+
+    host, port: the address of a TCP listener.
+    path, mode, user, group: the file and permissions of a Unix socket listener.
+    tls: None for plaintext.
+    metrics_only: serve only the metrics endpoint.
+    needs_header: require the X-Vault-Request header.
+    quits: enable the endpoint that stops the agent.
+    """
 
     host: str = ""
     port: int = 0
@@ -57,8 +66,11 @@ class Listening:
 
 @dataclass(frozen=True)
 class Proxying:
-    """keeps: whether leased secrets and tokens are kept. prepends: whether the agent's namespace comes before that of
-    a request."""
+    """The proxy's settings.
+
+    keeps: cache leased secrets and tokens.
+    prepends: prefix each request's namespace with the agent's.
+    """
 
     listeners: Sequence[Listening] = ()
     lends: Lends = Lends.NEVER
@@ -88,7 +100,7 @@ _TLS = ("cert_file", "key_file", "client_ca_file", "minimum", "maximum")
 
 
 def lends(value: Any) -> Lends:
-    """`use_auto_auth_token`."""
+    """Parse `use_auto_auth_token`."""
     if isinstance(value, str) and value.lower() == "force":
         return Lends.ALWAYS
     try:
@@ -98,78 +110,78 @@ def lends(value: Any) -> Lends:
 
 
 def proxying(top: Block) -> Proxying:
-    """What a file says of it."""
-    given: dict[str, Any] = {}
+    """Read the proxy's settings from the top-level block."""
+    values: dict[str, Any] = {}
     for block in top.blocks("cache", most=1):
-        given |= {"keeps": True} | block.settings({"use_auto_auth_token": ("lends", lends)})
-        block.ends(*_CURRENT)
+        values |= {"keeps": True} | block.settings({"use_auto_auth_token": ("lends", lends)})
+        block.ends(*_CONSISTENCY_SETTINGS)
     for block in top.blocks("api_proxy", most=1):
-        given |= block.settings(
+        values |= block.settings(
             {"use_auto_auth_token": ("lends", lends), "prepend_configured_namespace": ("prepends", boolean)}
         )
-        block.ends(*_CURRENT)
+        block.ends(*_CONSISTENCY_SETTINGS)
     listeners = [found for block in top.blocks("listener") if (found := _listener(block)) is not None]
-    return Proxying(listeners, **given)
+    return Proxying(listeners, **values)
 
 
-_CURRENT = ("enforce_consistency", "when_inconsistent")
-"""What asks for current answers, which all are."""
+_CONSISTENCY_SETTINGS = ("enforce_consistency", "when_inconsistent")
+"""Consistency settings, which are ignored because reads are always consistent."""
 
 
 def _listener(block: Block) -> Listening | None:
-    given = block.settings(_LISTENER)
-    more = {"metrics_only": given.get("role") == "metrics_only", "needs_header": given.get("needs_header", False)}
+    values = block.settings(_LISTENER)
+    more = {"metrics_only": values.get("role") == "metrics_only", "needs_header": values.get("needs_header", False)}
     for one in block.blocks("agent_api", most=1):
         more |= one.settings({"enable_quit": ("quits", boolean)})
         one.ends()
-    block.ends("tls_disable_client_certs")  # none is asked for, unless it is to be verified
-    if given.get("role", "default") not in ("default", "metrics_only"):
+    block.ends("tls_disable_client_certs")  # client certificates are requested only if they are verified
+    if values.get("role", "default") not in ("default", "metrics_only"):
         block.refuse('role must be "default" or "metrics_only"')
-    tls = _tls(block, given)
-    kind = (block.label or given.get("type", "")).lower()
+    tls = _tls(block, values)
+    kind = (block.label or values.get("type", "")).lower()
     if kind == "unix":
-        if not given.get("address"):
+        if not values.get("address"):
             block.refuse("address is missing: the path of the socket")
-        owner = {name: given[name] for name in ("mode", "user", "group") if name in given}
-        return Listening(path=given.get("address", ""), tls=tls, **owner, **more)
+        owner = {name: values[name] for name in ("mode", "user", "group") if name in values}
+        return Listening(path=values.get("address", ""), tls=tls, **owner, **more)
     if kind != "tcp":
         block.refuse('type must be "tcp" or "unix"')
         return None
-    match = _ADDRESS.fullmatch(given.get("address", "127.0.0.1:8200"))
+    match = _ADDRESS.fullmatch(values.get("address", "127.0.0.1:8200"))
     if match is None or not 0 < int(match[2]) < 65536:
         block.refuse('address must be a host and a port, such as "127.0.0.1:8100"')
         return None
     host = match[1].strip("[]") or "0.0.0.0"  # noqa: S104  (what Vault takes it for)
     if tls is None and not is_loopback(host):
         block.refuse(
-            "others than this machine can reach this address, and tokens would pass in the clear: listen on 127.0.0.1,"
-            " or give tls_cert_file and tls_key_file"
+            "other machines can reach this address, so tokens would be sent unencrypted: listen on 127.0.0.1,"
+            " or set tls_cert_file and tls_key_file"
         )
-    elif tls is None and not given.get("plain"):
-        block.refuse("give tls_cert_file and tls_key_file, or tls_disable = true")
+    elif tls is None and not values.get("plain"):
+        block.refuse("set tls_cert_file and tls_key_file, or tls_disable = true")
     return Listening(host=host, port=int(match[2]), tls=tls, **more)
 
 
-def _tls(block: Block, given: Mapping[str, Any]) -> ServerTls | None:
-    found = {name: given[name] for name in _TLS if given.get(name)}
-    if given.get("plain") or not found.keys() & {"cert_file", "key_file"}:
+def _tls(block: Block, values: Mapping[str, Any]) -> ServerTls | None:
+    found = {name: values[name] for name in _TLS if values.get(name)}
+    if values.get("plain") or not found.keys() & {"cert_file", "key_file"}:
         return None
     if not found.keys() >= {"cert_file", "key_file"}:
-        block.refuse("tls_cert_file and tls_key_file need one another")
+        block.refuse("tls_cert_file and tls_key_file must be set together")
         return None
-    if given.get("verifies") and "client_ca_file" not in found:
+    if values.get("verifies") and "client_ca_file" not in found:
         block.refuse("tls_require_and_verify_client_cert needs tls_client_ca_file")
-    if not given.get("verifies"):
+    if not values.get("verifies"):
         found.pop("client_ca_file", None)
     for name in ("minimum", "maximum"):
         if found.get(name, "tls13") not in _VERSIONS:
-            block.refuse('versions of TLS are "tls12" and "tls13"')
+            block.refuse('tls_min_version and tls_max_version must be "tls12" or "tls13"')
             return None
     return ServerTls(**found)
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this machine can reach a host."""
+    """Return whether a host is a loopback address or "localhost"."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

@@ -63,7 +63,7 @@ def test_while_the_cluster_is_away_it_is_asked_once_a_round(tmp_path: Path) -> N
     agent._secrets._client.logical.read.side_effect = Unavailable("away")
     for rounds in (1, 2):
         with pytest.raises(LocalError, match="away"):
-            agent._fill()
+            agent._render_all()
         assert agent._secrets._client.logical.read.call_count == rounds
 
 
@@ -110,10 +110,10 @@ def test_who_can_read_a_new_file_is_said_once(tmp_path: Path, caplog: pytest.Log
     environment = {"A": "1"}
     agent = Agent(read(text), ClientConfig(token="hfs.t"), environment)
     for environment["A"] in "12":
-        agent._fill()
+        agent._render_all()
     warned = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
     assert len(warned) == 1
-    assert "everybody on this machine can read" in warned[0]
+    assert "is world-readable" in warned[0]
     assert f"{tmp_path}/open" in warned[0]
     tmp_path.chmod(0o700)
     assert not files.is_public(tmp_path / "open")
@@ -125,7 +125,7 @@ def test_lines_end_as_in_the_template_and_in_what_it_includes(tmp_path: Path) ->
     agent = Agent(
         read(f'template {{ source = "{tmp_path}/t" destination = "{tmp_path}/o" }}'), ClientConfig(token="t"), {}
     )
-    agent._fill()
+    agent._render_all()
     assert (tmp_path / "o").read_bytes() == b"a\r\nc\r\nb\r\n"
 
 
@@ -141,13 +141,13 @@ def test_signals_and_refusals_are_heard_by_the_listeners_and_the_login(tmp_path:
     agent._proxy = mock.Mock()
     agent._token_due_s = float("inf")
     agent._signalled(signal.SIGHUP, None)
-    agent._turn()
+    agent._run_once()
     agent._proxy.reload.assert_called_once_with()
     agent._failures = 1
-    agent._token_has_ended()
+    agent._on_token_invalid()
     assert agent._token_due_s == float("inf"), "a login that fails is not tried again for each request"
     agent._failures = 0
-    agent._token_has_ended()
+    agent._on_token_invalid()
     assert agent._token_due_s == 0
 
 
@@ -157,9 +157,9 @@ def test_a_token_that_ended_while_the_cluster_was_away_is_replaced(tmp_path: Pat
     agent._login, agent._client, agent._token_s = mock.Mock(), mock.Mock(token="old"), 60.0
     agent._login.log_in.return_value = {"client_token": "new", "lease_duration": 60, "renewable": True}
     agent._client.logical.write.side_effect = [Unavailable("away"), Unauthenticated("gone")]
-    agent._turn()
+    agent._run_once()
     assert (agent._client.token, agent._failures, (tmp_path / "a").exists()) == ("old", 1, False)
-    agent._turn()
+    agent._run_once()
     assert (agent._client.token, agent._failures, (tmp_path / "a").read_text()) == ("new", 0, "a")
 
 
@@ -222,4 +222,4 @@ def test_a_program_that_ignores_signals_is_ended_by_force(
     child.stop()
     assert child.exit_code == 128 + signal.SIGKILL
     if grouped:
-        eventually(lambda: not program._lives(group), "nothing of it is left")
+        eventually(lambda: not program._group_is_running(group), "nothing of it is left")

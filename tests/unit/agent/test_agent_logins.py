@@ -45,7 +45,7 @@ def test_a_file_that_is_removed_once_read_is_remembered(tmp_path: Path) -> None:
     config = {"role_id_file_path": str(role), "secret_id_file_path": str(secret)}
     login = Login(Method("approle", "approle", config=config), ClientConfig())
     data = _METHODS["approle"][0]
-    with pytest.raises(LocalError, match="not there yet"):
+    with pytest.raises(LocalError, match="does not exist yet"):
         data(login, config)
     secret.write_text("one")
     for _ in range(2):

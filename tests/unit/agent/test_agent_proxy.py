@@ -497,4 +497,4 @@ def test_rights_that_others_get_are_warned_of(
     monkeypatch.setattr(proxying, "Listener", mock.Mock())  # nothing listens
     at = Listening(host, 1, tls=ServerTls("c", "k", client_ca_file))
     proxying.Proxy(Proxying([at], lends=lends), ClientConfig(), own=str, ended=lambda: None, quits=lambda: None)
-    assert any("has the agent's rights" in record.getMessage() for record in caplog.records) is warns
+    assert any("can use the agent's token" in record.getMessage() for record in caplog.records) is warns

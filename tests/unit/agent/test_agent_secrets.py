@@ -137,7 +137,7 @@ def test_one_template_that_cannot_be_filled_keeps_no_other_waiting(tmp_path: Pat
     agent._secrets._client.logical.read = cluster.ask
     for _ in range(2):
         with pytest.raises(TemplateError, match="/a: line 1: secret: none"):
-            agent._fill()
+            agent._render_all()
     assert (tmp_path / "b").read_text() == "first"
     assert not (tmp_path / "a").exists()
     assert cluster.count("db/creds") == 1  # what it holds is not given up meanwhile
@@ -156,14 +156,14 @@ template {{ contents = "b" destination = "{tmp_path}/b" command = "echo >> {tmp_
     agent = Agent(read(text), ClientConfig(), {})
     agent._client.token = "hfs.t"
     agent._token_due_s = float("inf")
-    agent._owed = list(agent._settings.sinks)
+    agent._pending_sinks = list(agent._settings.sinks)
     (tmp_path / "blocked").mkdir()
     for _ in range(2):
-        assert agent._turn() is None
+        assert agent._run_once() is None
         assert agent._failures
     assert ((tmp_path / "b").read_text(), (tmp_path / "told").read_text()) == ("b", "\n")
     (tmp_path / "blocked").rmdir()
     (tmp_path / "late").mkdir()
-    assert agent._turn() is None
+    assert agent._run_once() is None
     assert not agent._failures
     assert ((tmp_path / "blocked").read_text(), (tmp_path / "late" / "token").read_text()) == ("a", "hfs.t")

@@ -150,13 +150,16 @@ def test_listeners_are_those_of_vaults_agent() -> None:
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ('listener "tcp" {}', "give tls_cert_file and tls_key_file, or tls_disable = true"),
+        ('listener "tcp" {}', "set tls_cert_file and tls_key_file, or tls_disable = true"),
         ('listener "tcp" { address = "{{ GetPrivateIP }}:1" }', "address must be a host and a port"),
-        ('listener "tcp" { address = ":8100" tls_disable = true }', "others than this machine"),
+        ('listener "tcp" { address = ":8100" tls_disable = true }', "other machines can reach"),
         ('listener "unix" { tls_disable = true }', "the path of the socket"),
-        ('listener "tcp" { tls_cert_file = "c" }', "need one another"),
-        ('listener "tcp" { tls_cert_file = "c" tls_key_file = "k" tls_min_version = "tls10" }', "versions of TLS"),
-        ('listener "tcp" { tls_disable = true tls_cipher_suites = "x" }', "the usual ones"),
+        ('listener "tcp" { tls_cert_file = "c" }', "must be set together"),
+        (
+            'listener "tcp" { tls_cert_file = "c" tls_key_file = "k" tls_min_version = "tls10" }',
+            "tls_min_version and tls_max_version must be",
+        ),
+        ('listener "tcp" { tls_disable = true tls_cipher_suites = "x" }', "the standard TLS"),
         ('listener "tcp" { tls_disable = true role = "x" }', "role must be"),
         ('listener "quic" {}', 'type must be "tcp" or "unix"'),
         ('listener "tcp" { tls_disable = true } api_proxy { use_auto_auth_token = true }', "needs an auto_auth.method"),
@@ -178,7 +181,7 @@ def test_everything_that_is_wrong_is_said_at_once_and_by_name() -> None:
         )
     said = raised.value.message
     for words in (
-        "line 1: listener: others than this machine can reach this address",
+        "line 1: listener: other machines can reach can reach this address",
         'line 2: api_proxy.use_auto_auth_token must be true, false or "force"',
         "line 3: vault.tls_skip_verify is not supported: name the cluster's CA",
         "line 4: template.colour is not supported",
@@ -213,7 +216,7 @@ def test_a_file_that_does_not_fit_together_is_refused(text: str, words: str) -> 
     [
         ('auto_auth { method "alicloud" {} }', "the type alicloud is not supported; there are approle, aws, azure"),
         ('auto_auth { method "jwt" { config = { colour = "red" } } }', "jwt does not take colour"),
-        ("", "there is no token"),
+        ("", "no token is set"),
     ],
 )
 def test_a_login_that_is_not_supported_is_refused_before_anything_begins(text: str, words: str) -> None:
@@ -270,7 +273,7 @@ def test_a_backup_is_readable_by_no_more_than_the_file(tmp_path: Path) -> None:
 
 
 def test_a_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
-    with pytest.raises(LocalError, match="cannot be written"):
+    with pytest.raises(LocalError, match="cannot write"):
         files.write(tmp_path / "none" / "x", "a")
     with pytest.raises(LocalError, match="not a regular"):
         files.write(tmp_path, "a")

@@ -124,7 +124,7 @@ def test_silence_at_the_end_does_not_hide_what_a_node_said_before() -> None:
     call.failed(1, translate(told(errors.Unavailable("the database does not answer")), "a:1"))
     with pytest.raises(errors.Unavailable) as raised:
         call.failed(30, translate(Rpc(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"), "b:1"))
-    assert raised.value.message.startswith("b:1 did not answer in time")
+    assert raised.value.message.startswith("b:1 did not respond in time")
     assert raised.value.message.endswith("Before that: the database does not answer")
 
 

@@ -151,7 +151,7 @@ def test_the_token_is_renewed_until_its_longest_life() -> None:
 @pytest.mark.parametrize("kind", [{"uses": 5}, {"renewable": False}])
 def test_a_token_that_is_left_to_end_is_said_to_take_its_leases_along(kind: dict[str, int]) -> None:
     rests, (said,) = renewals(90, **kind)
-    assert (rests, "ends in 90 s, and with it all leases" in said) == ([], True)
+    assert (rests, "expires in 90 s, along with all its leases" in said) == ([], True)
 
 
 def test_a_token_that_could_not_be_renewed_has_another_try_before_it_ends() -> None:

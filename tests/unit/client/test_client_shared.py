@@ -24,7 +24,7 @@ def test_a_copy_has_a_token_of_its_own(kind: type[Client | AsyncClient], copied:
 
 @BOTH
 def test_a_client_is_not_pickled_with_its_token(kind: type[Client | AsyncClient]) -> None:
-    with pytest.raises(TypeError, match="make one in the process that uses it"):
+    with pytest.raises(TypeError, match="create one in each process"):
         pickle.dumps(kind(ClientConfig(token="t")))
 
 

@@ -29,7 +29,7 @@ def test_a_file_that_is_none_or_damaged_or_missing_is_a_local_error(
     damaged = bytearray(file_of([(b"s1", b"value")]))
     damaged[-1] ^= 1
     for name, data, words in (
-        ("a", b"text", "cut short"),
+        ("a", b"text", "truncated"),
         ("b", bytes(damaged), "damaged"),
         ("c", None, "No such file"),
     ):
@@ -66,5 +66,5 @@ def test_a_file_that_is_not_kept_leaves_nothing_and_replaces_nothing(tmp_path: P
 
 
 def test_a_folder_that_is_not_there_is_a_local_error(tmp_path: Path) -> None:
-    with pytest.raises(LocalError, match="cannot be written"), new_file(tmp_path / "no" / "file", replace=False):
+    with pytest.raises(LocalError, match="cannot write"), new_file(tmp_path / "no" / "file", replace=False):
         pass

@@ -20,5 +20,5 @@ def test_a_demonstration_that_runs_is_not_started_again(tmp_path: Path, monkeypa
         (tmp_path / local.MANIFEST).write_text(json.dumps({"nodes": [node]}))
         done = CliRunner().invoke(demo.main, [f"--directory={tmp_path}"])
     assert done.exit_code == 1
-    assert f"another program has port {port}" in done.stderr
+    assert f"port {port} is in use" in done.stderr
     assert f"{tmp_path}/env.sh" in done.stderr
