@@ -194,7 +194,7 @@ def test_a_program_that_the_terminal_has_told_to_end_is_not_told_twice(
     monkeypatch: pytest.MonkeyPatch, *, in_front: bool, grouped: bool, number: int, sent: bool
 ) -> None:
     monkeypatch.setattr(program, "is_in_front", lambda: in_front)
-    monkeypatch.setattr(program, "_lives", lambda _: False)
+    monkeypatch.setattr(program, "_group_is_running", lambda _: False)
     child = Child(Program(["x"], grouped=grouped), {}, lambda: None)
     child._process = mock.Mock()
     monkeypatch.setattr(child, "signal", told := mock.Mock())

@@ -181,7 +181,7 @@ def test_everything_that_is_wrong_is_said_at_once_and_by_name() -> None:
         )
     said = raised.value.message
     for words in (
-        "line 1: listener: other machines can reach can reach this address",
+        "line 1: listener: other machines can reach this address",
         'line 2: api_proxy.use_auto_auth_token must be true, false or "force"',
         "line 3: vault.tls_skip_verify is not supported: name the cluster's CA",
         "line 4: template.colour is not supported",
@@ -202,7 +202,7 @@ def test_everything_that_is_wrong_is_said_at_once_and_by_name() -> None:
         ("", "nothing to do"),
         ('env_template "X" { contents = "a" }', "exec block"),
         ('auto_auth { sink "file" { config = { path = "x" } } }', "auto_auth.sink needs an auto_auth.method"),
-        ('auto_auth { method "approle" {} method "jwt" {} }', "there may be one auto_auth.method"),
+        ('auto_auth { method "approle" {} method "jwt" {} }', "only one auto_auth.method is allowed"),
         ('template { destination = "x" contents = "a" source = "b" }', "either source or contents"),
     ],
 )
@@ -214,7 +214,7 @@ def test_a_file_that_does_not_fit_together_is_refused(text: str, words: str) -> 
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ('auto_auth { method "alicloud" {} }', "the type alicloud is not supported; there are approle, aws, azure"),
+        ('auto_auth { method "alicloud" {} }', "the type alicloud is not supported; use one of approle, aws, azure"),
         ('auto_auth { method "jwt" { config = { colour = "red" } } }', "jwt does not take colour"),
         ("", "no token is set"),
     ],
@@ -237,7 +237,7 @@ def test_a_template_that_is_not_supported_is_refused_before_anything_begins(tmp_
     settings = read(f'template {{ source = "{source}" destination = "{tmp_path}/out" }}')
     with pytest.raises(LocalError, match=r'out: line 2: the function "service" is not supported'):
         Agent(settings, ClientConfig(token="x"), {})
-    with pytest.raises(LocalError, match="cannot be read"):
+    with pytest.raises(LocalError, match="cannot read the template"):
         Agent(read('template { source = "/none" destination = "x" }'), ClientConfig(token="x"), {})
     assert AgentSettings().templates == ()
 

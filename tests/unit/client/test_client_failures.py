@@ -125,7 +125,7 @@ def test_silence_at_the_end_does_not_hide_what_a_node_said_before() -> None:
     with pytest.raises(errors.Unavailable) as raised:
         call.failed(30, translate(Rpc(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"), "b:1"))
     assert raised.value.message.startswith("b:1 did not respond in time")
-    assert raised.value.message.endswith("Before that: the database does not answer")
+    assert raised.value.message.endswith("Previous error: the database does not answer")
 
 
 def test_a_message_that_is_too_large_is_not_sent_again() -> None:

@@ -229,5 +229,5 @@ def test_a_file_that_is_missing_or_no_pem_is_a_local_error(tmp_path: Path) -> No
     with pytest.raises(LocalError, match="PEM"):
         Client(ClientConfig(ca_file=tmp_path / "text"))
     (tmp_path / "key").write_text("-----BEGIN PRIVATE KEY-----")
-    with pytest.raises(LocalError, match="holds no certificate"):
+    with pytest.raises(LocalError, match="contains no certificate"):
         Client(ClientConfig(ca_file=tmp_path / "key"))

@@ -37,7 +37,7 @@ def test_a_new_factor_is_made_for_people_and_shown_with_the_question() -> None:
     assert list(auth.enrolments(answer, str)) == ["1"]
     asked: list[str] = []
     auth.second_factor(answer, lambda method: asked.append(method) or "123", {"1": "otpauth://totp/x"})
-    assert asked == ["phone, once your app has the key otpauth://totp/x"]
+    assert asked == ["phone, after you add this key to your authenticator app: otpauth://totp/x"]
 
 
 def test_a_login_that_waits_for_nothing_goes_on_and_one_without_a_code_does_not() -> None:
