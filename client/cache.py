@@ -1,19 +1,18 @@
-"""Secrets kept for a while by the application that asks, so that many readers of the same secret are one request.
+"""An optional client-side cache of KV secrets, so that many reads of one secret cost one request.
 
     cache = CachedKv(client, max_age_s=60)
     password = cache.get("myapp/db").data["password"]
 
-Opt-in, and a cache of its own beside the client: nothing else goes through it. What it promises:
+Only reads made through the cache use it. It guarantees:
 
-- What is given was current at most `max_age_s` ago. With `stale_if_unavailable_s` it may be that much older, and only
-  when the cluster cannot be asked.
-- What is kept is watched, from about a second after it was first asked for. So a change is seen as soon as the node
-  reports it, and what does not change is not asked for again. Nodes that have no Watch, or are cut off, leave the
-  promise above: then an answer is asked for again when it has its age.
-- While a secret is being asked for, everybody else who wants it waits for that answer (single-flight). Errors are
-  handed to those who waited, and not kept.
-- At most `entries_max` secrets are kept; of more, those not used for longest are dropped.
-- When the client's token changes, everything is dropped: another token may not be allowed what this one was.
+- A returned value was current at most `max_age_s` ago. It can be up to `stale_if_unavailable_s` older, but only while
+  the cluster is unavailable.
+- A cached secret is watched from about a second after its first read. A change invalidates it as soon as the node
+  reports it, and an unchanged secret is not read again. If a node does not support Watch or is partitioned, entries
+  expire by age instead.
+- Concurrent reads of one secret share one request (single-flight). An error goes to all of them and is not cached.
+- At most `entries_max` secrets are cached, with LRU eviction.
+- The cache is cleared when the client's token changes, because the new token may have fewer permissions.
 """
 
 from __future__ import annotations
@@ -36,13 +35,18 @@ from holdfast.proto.errors import Overloaded, Unavailable
 
 ENTRIES_MAX = 1000
 
-_CANNOT_BE_ASKED = (Unavailable, Overloaded)
+_UNAVAILABLE = (Unavailable, Overloaded)
 
 
 @dataclass
 class Counts:
-    """How the answers came about: kept, asked for, waited for (somebody else was asking), and old ones (see
-    `stale_if_unavailable_s`)."""
+    """Cache statistics.
+
+    kept: cache hits.
+    asked: cache misses that sent a request.
+    waited: reads that shared a request in flight.
+    old: stale values that were served (see `stale_if_unavailable_s`).
+    """
 
     kept: int = 0
     asked: int = 0
@@ -51,14 +55,15 @@ class Counts:
 
 
 class CachedKv:
-    """See the module. Safe to share between threads.
+    """A thread-safe cache in front of `client.kv.get`. The module's docstring lists its guarantees.
 
-    max_age_s: how old an answer may be, in seconds.
-    stale_if_unavailable_s: how much older when no node can be asked or a rate limit refuses, after the client's own
-        retries; 0 for never.
-    clock: monotonic seconds.
-    watch: whether to be notified of changes, in a thread for each hundred secrets; `close` ends that, as does dropping
-        the cache.
+    max_age_s: the maximum age of a returned value, in seconds.
+    stale_if_unavailable_s: how much older a value may be if, after the client's retries, the cluster is still
+        unavailable or rate limiting; 0 disables this.
+    entries_max: the maximum number of cached secrets.
+    clock: returns monotonic seconds.
+    watch: invalidate entries through watches, with one thread per hundred secrets. `close` or garbage collection stops
+        them.
     """
 
     def __init__(
@@ -78,7 +83,7 @@ class CachedKv:
         self._flights: dict[tuple[Key, int], Future[KvSecret]] = {}
         self.counts = Counts()
         self._watcher = None
-        if watch and hasattr(client.kv, "watch"):  # what stands for a client in a test may have none
+        if watch and hasattr(client.kv, "watch"):  # a test double may lack `watch`
             self._watcher = ThreadWatcher(client.kv, self._entries, self._lock, clock)
             weakref.finalize(self, self._watcher.close)
 
@@ -92,20 +97,20 @@ class CachedKv:
         self.close()
 
     def close(self) -> None:
-        """Watch no more. The cache serves on, by the age of what it keeps."""
+        """Stop watching. The cache keeps working, and its entries expire by age."""
         if self._watcher is not None:
             self._watcher.close()
 
-    def _of_token(self) -> None:
-        """Keep nothing of another token. The caller holds the lock."""
+    def _check_token(self) -> None:
+        """Clear the cache if the client's token changed. The caller must hold the lock."""
         if self._entries.of_token(self._client.token) and self._watcher is not None:
             self._watcher.end()
 
     def get(self, path: str, *, version: int = 0, mount: str = "secret") -> KvSecret:
-        """As `client.kv.get`, from what is kept where that is young enough. Raises what that raises."""
+        """Read a secret like `client.kv.get`, with the same errors, but from the cache if it is fresh."""
         key = Key.of(mount, path, version)
         with self._lock:
-            self._of_token()
+            self._check_token()
             if (kept := self._entries.fresh(key, self._clock())) is not None:
                 self.counts.kept += 1
                 return kept
@@ -118,48 +123,48 @@ class CachedKv:
                 self.counts.waited += 1
         assert flight is not None
         if leads:
-            self._ask(key, generation, flight)
+            self._fetch(key, generation, flight)
         try:
             return own(flight.result())
-        except _CANNOT_BE_ASKED:
+        except _UNAVAILABLE:
             with self._lock:
-                self._of_token()
+                self._check_token()
                 if (old := self._entries.old(key, self._clock())) is None:
                     raise
                 self.counts.old += 1
                 return old
 
     def forget(self, path: str | None = None, *, mount: str = "secret") -> None:
-        """Drop a secret, as after having written it; without a path everything. What is being asked for is not kept."""
+        """Evict a secret, as after writing it, or everything if `path` is None. Reads in flight are not cached."""
         with self._lock:
             self._entries.forget(path, mount)
 
-    def _ask(self, key: Key, generation: int, flight: Future[KvSecret]) -> None:
-        asked_at = self._clock()
+    def _fetch(self, key: Key, generation: int, flight: Future[KvSecret]) -> None:
+        requested_at = self._clock()
         try:
             secret = self._client.kv.get(key.path, version=key.version, mount=key.mount)
         except Exception as error:  # noqa: BLE001  it is for everybody who waits, the one who asked among them
-            self._land(key, generation)
+            self._end_flight(key, generation)
             flight.set_exception(error)
             return
-        except BaseException:  # this thread is interrupted; the others are not
-            self._land(key, generation)
-            flight.set_exception(Unavailable("the request was interrupted: ask again"))
+        except BaseException:  # only this thread was interrupted; release the waiters
+            self._end_flight(key, generation)
+            flight.set_exception(Unavailable("the request was interrupted: retry"))
             raise
         with self._lock:
-            self._of_token()
-            if self._entries.keep(key, secret, asked_at, generation) and self._watcher is not None:
+            self._check_token()
+            if self._entries.keep(key, secret, requested_at, generation) and self._watcher is not None:
                 self._watcher.kept(key)
-        self._land(key, generation)
+        self._end_flight(key, generation)
         flight.set_result(secret)
 
-    def _land(self, key: Key, generation: int) -> None:
+    def _end_flight(self, key: Key, generation: int) -> None:
         with self._lock:
             del self._flights[key, generation]
 
 
 class AsyncCachedKv:
-    """See the module. For one event loop, as its client. Arguments as `CachedKv`'s."""
+    """The asyncio version of `CachedKv`, with the same arguments. Use it in its client's event loop."""
 
     def __init__(
         self,
@@ -177,7 +182,7 @@ class AsyncCachedKv:
         self._flights: dict[tuple[Key, int], asyncio.Task[KvSecret]] = {}
         self.counts = Counts()
         self._watcher = None
-        if watch and hasattr(client.kv, "watch"):  # what stands for a client in a test may have none
+        if watch and hasattr(client.kv, "watch"):  # a test double may lack `watch`
             self._watcher = TaskWatcher(client.kv, self._entries, clock)
             weakref.finalize(self, self._watcher.close)
 
@@ -191,18 +196,18 @@ class AsyncCachedKv:
         self.close()
 
     def close(self) -> None:
-        """Watch no more. The cache serves on, by the age of what it keeps."""
+        """Stop watching. The cache keeps working, and its entries expire by age."""
         if self._watcher is not None:
             self._watcher.close()
 
-    def _of_token(self) -> None:
+    def _check_token(self) -> None:
         if self._entries.of_token(self._client.token) and self._watcher is not None:
             self._watcher.end()
 
     async def get(self, path: str, *, version: int = 0, mount: str = "secret") -> KvSecret:
-        """As `client.kv.get`, from what is kept where that is young enough. Raises what that raises."""
+        """Read a secret like `client.kv.get`, with the same errors, but from the cache if it is fresh."""
         key = Key.of(mount, path, version)
-        self._of_token()
+        self._check_token()
         if (kept := self._entries.fresh(key, self._clock())) is not None:
             self.counts.kept += 1
             return kept
@@ -210,28 +215,28 @@ class AsyncCachedKv:
         flight = self._flights.get((key, generation))
         if flight is None:
             self.counts.asked += 1
-            flight = asyncio.get_running_loop().create_task(self._ask(key, generation))
+            flight = asyncio.get_running_loop().create_task(self._fetch(key, generation))
             self._flights[key, generation] = flight
             flight.add_done_callback(lambda _: self._flights.pop((key, generation), None))
         else:
             self.counts.waited += 1
         try:
-            return own(await asyncio.shield(flight))  # who waits no more does not end it for the others
-        except _CANNOT_BE_ASKED:
-            self._of_token()
+            return own(await asyncio.shield(flight))  # one caller's cancellation must not affect the others
+        except _UNAVAILABLE:
+            self._check_token()
             if (old := self._entries.old(key, self._clock())) is None:
                 raise
             self.counts.old += 1
             return old
 
     def forget(self, path: str | None = None, *, mount: str = "secret") -> None:
-        """Drop a secret, as after having written it; without a path everything. What is being asked for is not kept."""
+        """Evict a secret, as after writing it, or everything if `path` is None. Reads in flight are not cached."""
         self._entries.forget(path, mount)
 
-    async def _ask(self, key: Key, generation: int) -> KvSecret:
-        asked_at = self._clock()
+    async def _fetch(self, key: Key, generation: int) -> KvSecret:
+        requested_at = self._clock()
         secret = await self._client.kv.get(key.path, version=key.version, mount=key.mount)
-        self._of_token()
-        if self._entries.keep(key, secret, asked_at, generation) and self._watcher is not None:
+        self._check_token()
+        if self._entries.keep(key, secret, requested_at, generation) and self._watcher is not None:
             self._watcher.kept(key)
         return secret

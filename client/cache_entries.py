@@ -1,4 +1,4 @@
-"""Answers that are kept, and how old each is. Pure: times are monotonic seconds that are passed in."""
+"""The entries of the KV cache and their ages. Times are monotonic seconds and are passed in."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ AGE_MAX_S = 86_400.0
 
 
 class Key(NamedTuple):
-    """What is asked for."""
+    """A cache key."""
 
     mount: str
     path: str
@@ -22,7 +22,7 @@ class Key(NamedTuple):
 
     @classmethod
     def of(cls, mount: str, path: str, version: int) -> Key:
-        """With the names as a watch reports them. What is no text stays, for the client to refuse."""
+        """Build a key, normalized as watches report it. Non-strings are left for the client to reject."""
         if type(mount) is str and type(path) is str:
             return cls(mount.strip("/") or "secret", path.strip("/"), version)
         return cls(mount, path, version)
@@ -30,9 +30,13 @@ class Key(NamedTuple):
 
 @dataclass(slots=True)
 class Entry:
-    """An answer. as_of_s: when it was current last, as far as is known: when its request left, or since then by what a
-    watch reported. flat: whether its data holds neither objects nor lists, as most secrets do; then it is copied at
-    once. watched: whether a watch reports every change since."""
+    """A cached secret.
+
+    as_of_s: the latest time at which it is known to have been current: when its request was sent, or a later watch
+        heartbeat.
+    flat: its data has no nested objects or lists, so a shallow copy suffices.
+    watched: a watch reports every change since `as_of_s`.
+    """
 
     as_of_s: float
     secret: KvSecret = field(repr=False)
@@ -42,7 +46,7 @@ class Entry:
 
 @dataclass
 class Entries:
-    """What is kept. Not safe to share between threads."""
+    """The LRU map of cached secrets. Not thread-safe."""
 
     max_age_s: float
     stale_if_unavailable_s: float
@@ -50,7 +54,7 @@ class Entries:
     _token: str = field(default="", repr=False)
     _kept: OrderedDict[Key, Entry] = field(default_factory=OrderedDict, repr=False)
     generation: int = 0
-    """Counts the tokens, and what was forgotten: an answer of an earlier one is not kept."""
+    """Incremented on each token change and invalidation. A response from an earlier generation is not cached."""
 
     def __post_init__(self) -> None:
         for name in ("max_age_s", "stale_if_unavailable_s"):
@@ -60,7 +64,7 @@ class Entries:
             raise LocalError("entries_max must be at least 1.", field="entries_max")
 
     def of_token(self, token: str) -> bool:
-        """What follows is asked with this token. Returns whether it is another one than before."""
+        """Set the current token, clearing the cache if it changed. Return whether it changed."""
         if token == self._token:
             return False
         self._token = token
@@ -69,18 +73,20 @@ class Entries:
         return True
 
     def fresh(self, key: Key, now: float) -> KvSecret | None:
-        """What is kept and not too old."""
+        """Return the cached secret if it is younger than `max_age_s`."""
         return self._within(key, now, self.max_age_s)
 
     def old(self, key: Key, now: float) -> KvSecret | None:
-        """What may be given when the cluster cannot be asked."""
+        """Return the cached secret if it may be served while the cluster is unavailable."""
         if not self.stale_if_unavailable_s:
             return None
         return self._within(key, now, self.max_age_s + self.stale_if_unavailable_s)
 
     def keep(self, key: Key, secret: KvSecret, asked_at: float, generation: int) -> bool:
-        """Keep what was asked for at `asked_at`, unless something was forgotten since, or nothing is to be kept.
-        Returns whether it is kept."""
+        """Cache a secret that was requested at `asked_at`, and return whether it was cached.
+
+        It is not cached if the generation has changed or caching is disabled.
+        """
         if generation != self.generation or not self.max_age_s + self.stale_if_unavailable_s:
             return False
         flat = secret.data is not None and not any(type(member) in (dict, list) for member in secret.data.values())
@@ -91,7 +97,7 @@ class Entries:
         return True
 
     def forget(self, path: str | None, mount: str) -> None:
-        """Drop every version of a secret; with None everything. What is being asked for is kept for nobody."""
+        """Evict every version of a secret, or everything if `path` is None. Reads in flight will not be cached."""
         self.generation += 1
         if path is None:
             self._kept.clear()
@@ -101,16 +107,16 @@ class Entries:
             del self._kept[key]
 
     def confirm(self, mount: str, paths: Container[str], from_s: float, current_s: float) -> None:
-        """A watch has reported every change of some secrets since `from_s`, and up to `current_s`."""
+        """Refresh the entries whose changes a watch has fully reported from `from_s` to `current_s`."""
         for key, entry in self._kept.items():
             if key.mount == mount and key.path in paths:
                 entry.watched |= entry.as_of_s >= from_s
-                # A version that ends by its time does so without a change.
+                # A version with a scheduled deletion expires without a change event.
                 if entry.watched and (entry.secret.deletion_time is None or entry.secret.data is None):
                     entry.as_of_s = max(entry.as_of_s, current_s)
 
     def doubt(self, mount: str, paths: Container[str]) -> None:
-        """No watch reports changes of some secrets any more."""
+        """Mark secrets as no longer watched."""
         for key, entry in self._kept.items():
             if key.mount == mount and key.path in paths:
                 entry.watched = False
@@ -124,14 +130,14 @@ class Entries:
 
 
 def own(secret: KvSecret, *, flat: bool = False) -> KvSecret:
-    """A copy that its receiver may change."""
-    copy = object.__new__(KvSecret)  # past the constructor, which costs half of a cached read
+    """Return a copy that the caller may modify."""
+    copy = object.__new__(KvSecret)  # bypass the constructor, half the cost of a cache hit
     copy.__dict__.update(secret.__dict__, data=dict(secret.data or ()) if flat else _copied(secret.data))
     return copy
 
 
 def _copied(value: Any) -> Any:
-    """A copy of what JSON can say: `copy.deepcopy` costs ten times as much."""
+    """Deep-copy a JSON value, ten times faster than `copy.deepcopy`."""
     if type(value) is dict:
         return {name: _copied(member) if type(member) in (dict, list) else member for name, member in value.items()}
     if type(value) is list:

@@ -1,8 +1,8 @@
-"""Which of the secrets that a cache keeps are watched, and what follows from the events of a watch.
+"""Decides which cached secrets are watched, and applies watch events to the cache.
 
-A watch names its secrets when it begins. So those that are newly kept are gathered for a moment, and then join the
-newest watch that has room: another one is begun for all of them, and the old one ends when that stands. Pure: times are
-seconds of the cache's clock; its lock is held by the caller.
+A watch's paths are fixed when it starts. Newly cached secrets are therefore batched briefly and added to an existing
+watch that has room: a new watch starts for all its paths, and the old one stops once that is established. This module
+does no I/O. Times are seconds on the cache's clock, and the caller holds the cache's lock.
 """
 
 from __future__ import annotations
@@ -15,19 +15,23 @@ from holdfast.client.results import KvEvent, KvEventKind
 from holdfast.proto.errors import HoldfastError, Unavailable
 
 WATCHED_MAX = 100
-"""How many secrets one watch names."""
+"""The maximum number of secrets per watch."""
 
 GATHER_S = 0.2
-"""How long newly kept secrets are gathered."""
+"""How long newly cached secrets are batched before a watch starts."""
 
 REFUSED_S = 60.0
-"""After how long a watch is tried again where none came about, as with nodes that have no Watch."""
+"""The delay before retrying after a watch could not be established, as on nodes without Watch."""
 
 
 @dataclass(eq=False)
 class Lane:
-    """One watch. since: the revision that it goes on from. from_s: since when everything is reported: an answer that
-    was asked for later is current until a change is reported."""
+    """The state of one watch.
+
+    since: the revision that it resumes from.
+    from_s: the time from which it reports every change. A value requested later is current until a change is reported.
+    stands: whether it is established.
+    """
 
     mount: str
     paths: frozenset[str] = field(repr=False)
@@ -50,7 +54,7 @@ class Coverage:
         self._refused_until = float("-inf")
 
     def kept(self, key: Key, now: float) -> bool:
-        """A secret is kept. Returns whether the caller is to wait for GATHER_S and then `begin` a watch."""
+        """Register a newly cached secret. Return whether the caller must wait GATHER_S and then call `begin`."""
         if now < self._refused_until or any(lane.mount == key.mount and key.path in lane.paths for lane in self._lanes):
             return False
         self._wanted.setdefault(key.mount, {})[key.path] = None
@@ -58,7 +62,7 @@ class Coverage:
         return not gathering
 
     def begin(self) -> Lane | None:
-        """The watch to begin now; None when there is nothing to watch (any more). To be called until it is None."""
+        """Return the next watch to start. Call this until it returns None."""
         if not self._wanted:
             self._gathering = False
             return None
@@ -80,14 +84,16 @@ class Coverage:
         return lane
 
     def received(self, lane: Lane, event: KvEvent, current_s: float, now: float) -> Lane | None:
-        """Follow an event of a watch. Returns another one that has no use any more. current_s: up to when everything
-        acknowledged has been reported."""
+        """Apply a watch event, and return a watch that is now obsolete, if any.
+
+        current_s: the time up to which all acknowledged writes have been reported.
+        """
         if lane not in self._lanes:
             return lane
         replaced = None
         if event.kind is KvEventKind.STANDING:
             lane.stands = True
-            if not lane.since:  # what was reported by a watch before this one does not reach up to here
+            if not lane.since:  # not resumed, so there is a gap since any earlier watch
                 self._entries.doubt(lane.mount, lane.paths)
                 lane.from_s = now
             replaced, lane.replaces = lane.replaces, None
@@ -105,7 +111,7 @@ class Coverage:
         return replaced
 
     def ended(self, lane: Lane, error: HoldfastError | None, now: float) -> None:
-        """A watch has ended. What it reported has its age from now on; it is dropped when the token may not read it."""
+        """Handle the end of a watch. Its entries now expire by age, or are evicted if the token lost access."""
         if lane not in self._lanes:
             return
         self._lanes.remove(lane)
@@ -117,7 +123,7 @@ class Coverage:
                 self._entries.forget(path, lane.mount)
 
     def end(self) -> Sequence[Lane]:
-        """Nothing is watched any more; the watches to end."""
+        """Forget all watches, and return them for the caller to stop."""
         lanes, self._lanes = self._lanes, []
         self._wanted.clear()
         self._refused_until = float("-inf")

@@ -1,4 +1,4 @@
-"""The watches of a cache (`cache_watch_plan.py`), each in a daemon thread, or in a task of the event loop."""
+"""Runs the watches that `cache_watch_plan.py` plans, each in a daemon thread or an asyncio task."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from holdfast.proto.errors import HoldfastError
 
 
 def heartbeat_s(entries: Entries) -> float:
-    """Often enough that a kept answer never reaches its age while it is watched."""
+    """Return a heartbeat interval short enough that a watched entry does not expire."""
     return min(60.0, max(1.0, entries.max_age_s / 3))
 
 
@@ -26,7 +26,7 @@ class _Watcher:
         self._open: dict[Lane, Any] = {}
 
     def end(self) -> None:
-        """End the watches; what is kept from now on is watched anew. Where there is a lock, the caller holds it."""
+        """Stop the current watches; secrets cached later get new ones. The caller must hold the lock, if any."""
         for lane in self._coverage.end():
             self._end(lane)
 
@@ -36,8 +36,10 @@ class _Watcher:
 
 
 class ThreadWatcher(_Watcher):
-    """Has what a `CachedKv` keeps watched. It knows the entries and their lock, and not the cache, which may be dropped
-    while threads run. kv: `client.kv`."""
+    """Watches the entries of a `CachedKv` in threads. `kv` is `client.kv`.
+
+    It holds no reference to the cache itself, so the cache can be garbage-collected while the threads run.
+    """
 
     def __init__(self, kv: Any, entries: Entries, lock: threading.Lock, clock: Callable[[], float]) -> None:
         super().__init__(kv, entries, clock)
@@ -45,12 +47,12 @@ class ThreadWatcher(_Watcher):
         self._closed = threading.Event()
 
     def kept(self, key: Key) -> None:
-        """A secret is kept. The caller holds the lock."""
+        """Start watching a newly cached secret. The caller must hold the lock."""
         if not self._closed.is_set() and self._coverage.kept(key, self._clock()):
             threading.Thread(target=self._gather, name="holdfast watch", daemon=True).start()
 
     def close(self) -> None:
-        """End them for good. Takes no lock: the garbage collector may call it, in any thread."""
+        """Stop all watches permanently. Takes no lock, because the garbage collector may call it in any thread."""
         self._closed.set()
         for watch in list(self._open.values()):
             watch.close()
@@ -85,7 +87,7 @@ class ThreadWatcher(_Watcher):
 
 
 class TaskWatcher(_Watcher):
-    """`ThreadWatcher` for an `AsyncCachedKv`."""
+    """Watches the entries of an `AsyncCachedKv` in asyncio tasks."""
 
     def __init__(self, kv: Any, entries: Entries, clock: Callable[[], float]) -> None:
         super().__init__(kv, entries, clock)
@@ -93,12 +95,12 @@ class TaskWatcher(_Watcher):
         self._closed = False
 
     def kept(self, key: Key) -> None:
-        """A secret is kept."""
+        """Start watching a newly cached secret."""
         if not self._closed and self._coverage.kept(key, self._clock()):
             self._start(self._gather())
 
     def close(self) -> None:
-        """End them for good."""
+        """Stop all watches permanently."""
         self._closed = True
         self.end()
         for task in self._tasks:

@@ -1,9 +1,9 @@
-"""The canonical form of a policy's text in HCL: what `holdfast policy fmt` writes. Pure, and needs no server.
+"""Formats an HCL policy in the canonical style, for `holdfast policy fmt`. Does no I/O.
 
-Two spaces a level, one member a line, `=` of lines that stand together in one column, one empty line around a block and
-at most one anywhere else. A list stays on one line where it was on one. Every comment is kept: beside the member whose
-line it ends, or else above what follows it. Strings, numbers and here-documents stay as they are written, so the text
-means what it meant.
+The style has two-space indentation, one attribute per line, aligned `=` signs in consecutive lines, one blank line
+around each block, and at most one elsewhere. A list that was on one line stays on one line. Every comment is preserved,
+either at the end of its line or above the element that follows it. Strings, numbers and heredocs are not changed, so
+neither is the policy's meaning.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ DEPTH_MAX = 64
 
 
 class NotHcl(ValueError):
-    """The text is no policy in HCL; the message says where and why, and repeats none of it."""
+    """The text is not a valid HCL policy. The message gives the position and the reason, but none of the text."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Token:
-    """newlines: how many stand before it."""
+    """A token. `newlines` is the number of line breaks before it."""
 
     kind: str
     text: str
@@ -32,7 +32,7 @@ class _Token:
 
 @dataclass(slots=True)
 class _Element:
-    """Something with the comments above it and the one that ends its line. blank: whether an empty line was above."""
+    """An element with the comments above it and its trailing comment. `blank`: an empty line precedes it."""
 
     above: list[str] = field(default_factory=list)
     beside: str = ""
@@ -46,7 +46,7 @@ class _Scalar(_Element):
 
 @dataclass(slots=True)
 class _Rest(_Element):
-    """Comments at the end of a body or list, with nothing below them."""
+    """Comments after the last element of a body or list."""
 
 
 @dataclass(slots=True)
@@ -62,7 +62,7 @@ class _Body(_Element):
 
 @dataclass(slots=True)
 class _Member(_Element):
-    """head: key and labels. mark: "=" or nothing before the value."""
+    """An attribute or block. `head` is its key and labels, and `mark` is "=" or empty."""
 
     head: str = ""
     mark: str = ""
@@ -70,7 +70,7 @@ class _Member(_Element):
 
 
 def format_policy(text: str) -> str:
-    """The text in its canonical form. Raises NotHcl."""
+    """Return the policy in canonical form. Raises NotHcl."""
     try:
         reader = _Reader(text)
         if reader.next.text == "{":
@@ -93,7 +93,7 @@ class _Reader:
 
     @property
     def next(self) -> _Token:
-        """The next token that is no comment."""
+        """The next token that is not a comment."""
         at = self._at
         while self._tokens[at].kind == "comment":
             at += 1
@@ -124,7 +124,7 @@ class _Reader:
             member.value = self._value(depth)
         else:
             refuse(mark.at, 'expected "{"' if len(head) > 1 else 'expected "=" or "{"')
-        # what stood inside where no comment can stay goes above
+        # comments that cannot stay inline move above
         member.above += self._loose()
         self._end(member)
         return member
@@ -170,7 +170,7 @@ class _Reader:
         return found
 
     def _end(self, member: _Member) -> None:
-        """The comma that may end a member, and the comment on its line."""
+        """Consume an optional comma and a trailing comment."""
         if self._tokens[self._at].kind == "mark" and self._tokens[self._at].text == ",":
             self._at += 1
         elif self.next.kind == "mark" and self.next.text == ",":
@@ -203,12 +203,12 @@ class _Reader:
         return loose
 
     def _peeked(self) -> list[str]:
-        """The comments before the next token."""
+        """Return the comments before the next token."""
         self._gather()
         return self._loose()
 
     def _take(self) -> _Token:
-        """The next token that is no comment; the comments before it are kept."""
+        """Consume the next non-comment token, saving the comments before it."""
         if not self._comments:
             self._blank = self._tokens[self._at].newlines > 1
         token = self._gather()
@@ -217,7 +217,7 @@ class _Reader:
         return token
 
     def _gather(self) -> _Token:
-        """Keep the comments up to the next token, with an empty text for an empty line below one."""
+        """Save the comments up to the next token. An empty string marks a blank line after a comment."""
         while True:
             token = self._tokens[self._at]
             if self._comments and self._comments[-1] and token.newlines > 1:
@@ -239,7 +239,7 @@ def _tokenize(text: str) -> list[_Token]:
 
 
 def _short(element: _Element) -> bool:
-    """Whether an element of a list stands on one line."""
+    """Return whether a list element fits on one line."""
     if element.above or element.beside or isinstance(element, _Rest):
         return False
     if isinstance(element, _Body):
@@ -273,7 +273,7 @@ def _body_lines(members: Sequence[_Element], indent: str) -> list[str]:
 
 
 def _tall(element: _Element) -> bool:
-    """Whether it takes several lines, and so stands apart from its neighbours."""
+    """Return whether an item spans several lines, and so is separated by blank lines."""
     if not isinstance(element, _Member):
         return False
     value = element.value
@@ -292,7 +292,7 @@ def _member_lines(member: _Member, indent: str, width: int) -> list[str]:
 
 
 def _value_lines(value: _Element, indent: str) -> list[str]:
-    """The lines of a value; the first without indentation."""
+    """Format a value as lines. The first line is not indented."""
     deeper = indent + "  "
     if isinstance(value, _Body):
         return ["{", *_body_lines(value.members, deeper), indent + "}"] if value.members else ["{}"]
@@ -307,7 +307,7 @@ def _value_lines(value: _Element, indent: str) -> list[str]:
             below = _value_lines(element, deeper)
             below[0] = deeper + below[0]
             if isinstance(element, _Scalar) and "\n" in element.text:
-                below.append(deeper + ",")  # the mark of a here-document stands alone on its line
+                below.append(deeper + ",")  # a heredoc's terminator must be alone on its line
             else:
                 below[-1] += ","
             lines += _beside(below, element)
@@ -317,7 +317,7 @@ def _value_lines(value: _Element, indent: str) -> list[str]:
 
 
 def _beside(lines: list[str], element: _Element) -> list[str]:
-    """The lines with the comment that ends the last of them."""
+    """Append the trailing comment to the last line."""
     if element.beside:
         lines[-1:] = f"{lines[-1]} {element.beside}".split("\n")
     return lines

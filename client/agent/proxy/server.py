@@ -1,6 +1,6 @@
-"""The agent's listeners: HTTP on a port or on a socket of the file system, a thread for each connection.
+"""The agent's HTTP listeners, on TCP ports or Unix sockets, with one thread per connection.
 
-The server is that of Python's library: programs on one machine are few, and it is there without a further package.
+The standard library's server suffices for the few clients on one machine, and needs no extra package.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ from holdfast.client.local_errors import LocalError
 log = logging.getLogger("holdfast.agent")
 
 CONNECTIONS_MAX = 512
-"""How many programs may be connected to one listener; who comes next is turned away."""
+"""The maximum number of connections per listener. Further connections are closed."""
 
 BODY_BYTES_MAX = 32 * 1024 * 1024
-"""The longest request; Vault's own limit."""
+"""The maximum request body size, the same as Vault's."""
 
 IDLE_S, STALL_S = 300.0, 30.0
-"""How long a connection may be idle, and how long one may take to send on."""
+"""The idle timeout between requests, and the read timeout within a request."""
 
 POLL_S = 0.5
-"""How long closing a listener may take."""
+"""The shutdown polling interval, which bounds how long closing a listener takes."""
 
-_AS_IT_IS = "".join(chr(code) for code in range(0x21, 0x7F))
+_UNQUOTED = "".join(chr(code) for code in range(0x21, 0x7F))
 _METHODS = frozenset(
     f"do_{method}" for method in ("GET", "HEAD", "LIST", "SCAN", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 )
@@ -51,19 +51,19 @@ _VERSIONS = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 
 
 class Serves(Protocol):
-    """Answers requests. Raises Unreachable."""
+    """A request handler. Raises Unreachable."""
 
     def __call__(self, request: Request, at: Listening) -> Answer: ...
 
 
 class Listener:
-    """One of them. Raises LocalError when the place is taken or a file cannot be used."""
+    """One listener. Raises LocalError if its address is in use or a TLS file cannot be loaded."""
 
     def __init__(self, at: Listening, serves: Serves) -> None:
         self.at = at
         self._tls = _context(at.tls)
         try:
-            self._server = (_OnPath if at.path else _OnPort)(self, serves)
+            self._server = (_UnixServer if at.path else _TcpServer)(self, serves)
         except OSError as problem:
             raise LocalError(f"the agent cannot listen on {at}: {problem.strerror}.", field="listener") from None
         self._thread = threading.Thread(target=self._server.serve_forever, args=(POLL_S,), daemon=True)
@@ -71,19 +71,19 @@ class Listener:
 
     @property
     def port(self) -> int:
-        """Of one on a port; where 0 was asked for, the one that was free."""
+        """The TCP port that was bound, which is useful if port 0 was requested."""
         return int(self._server.server_address[1])
 
     def secured(self, connection: socket.socket) -> socket.socket:
-        """A connection with what was agreed upon for it. Raises OSError."""
+        """Wrap a connection in TLS if the listener uses it. Raises OSError."""
         return connection if self._tls is None else self._tls.wrap_socket(connection, server_side=True)
 
     def reload(self) -> None:
-        """Read the certificate again; connections that begin later see it. Raises LocalError, and goes on as before."""
+        """Reload the certificate for new connections. On failure, raises LocalError and keeps the old one."""
         self._tls = _context(self.at.tls)
 
     def close(self) -> None:
-        """Take no more connections."""
+        """Stop accepting connections."""
         self._server.shutdown()
         self._server.server_close()
         if self.at.path:
@@ -99,52 +99,52 @@ class _Server(socketserver.ThreadingMixIn, socketserver.TCPServer):
     def __init__(self, listener: Listener, serves: Serves) -> None:
         self.listener = listener
         self.serves = serves
-        self._places = threading.BoundedSemaphore(CONNECTIONS_MAX)
-        super().__init__(self._where(), _Handler)
+        self._slots = threading.BoundedSemaphore(CONNECTIONS_MAX)
+        super().__init__(self._bind_address(), _Handler)
 
-    def _where(self) -> Any:
+    def _bind_address(self) -> Any:
         raise NotImplementedError
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        if self._places.acquire(blocking=False):
+        if self._slots.acquire(blocking=False):
             super().process_request(request, client_address)
         else:
-            log.warning("%s has %d connections already: one was turned away", self.listener.at, CONNECTIONS_MAX)
+            log.warning("%s already has %d connections: rejected a new one", self.listener.at, CONNECTIONS_MAX)
             self.shutdown_request(request)
 
     def process_request_thread(self, request: Any, client_address: Any) -> None:
         try:
             super().process_request_thread(request, client_address)
         finally:
-            self._places.release()
+            self._slots.release()
 
     def handle_error(self, request: Any, client_address: Any) -> None:  # noqa: ARG002
-        """A program that goes away is no news; anything else is a fault of ours, of which only the place is shown."""
+        """Ignore client disconnects. Log only the type and location of other errors, which may contain secrets."""
         error = sys.exc_info()[1]
         if error is not None and not isinstance(error, OSError | ValueError):
             place = traceback.extract_tb(error.__traceback__)[-1]
             log.error("a request failed: %s in %s, line %s", type(error).__name__, place.name, place.lineno)
 
 
-class _OnPort(_Server):
+class _TcpServer(_Server):
     def __init__(self, listener: Listener, serves: Serves) -> None:
         found = socket.getaddrinfo(listener.at.host, listener.at.port, type=socket.SOCK_STREAM)
         self._address: Any
-        self.address_family, _, _, _, self._address = min(found)  # IPv4 first, as for Vault's
+        self.address_family, _, _, _, self._address = min(found)  # prefer IPv4, as Vault Agent does
         super().__init__(listener, serves)
 
-    def _where(self) -> Any:
+    def _bind_address(self) -> Any:
         return self._address
 
 
-class _OnPath(_Server):
+class _UnixServer(_Server):
     address_family = socket.AF_UNIX
 
-    def _where(self) -> Any:
+    def _bind_address(self) -> Any:
         return self.listener.at.path
 
     def server_bind(self) -> None:
-        """As nobody else's until its owner is right; in the place of one that an agent has left behind."""
+        """Bind the socket with mode 0600, then set its owner and mode. A stale socket file is replaced."""
         at = self.listener.at
         with contextlib.suppress(FileNotFoundError):
             if stat.S_ISSOCK(os.lstat(at.path).st_mode) and not _is_served(at.path):
@@ -178,38 +178,38 @@ class _Handler(BaseHTTPRequestHandler):
         try:
             super().finish()
         finally:
-            self.request.close()  # which is another than the server knows, with TLS
+            self.request.close()  # with TLS, not the socket that the server closes
 
     def serve(self) -> None:
-        """Answer one request."""
+        """Handle one request."""
         self.connection.settimeout(STALL_S)
         try:
-            answer = self.server.serves(self._asked(), self.server.listener.at)
-        except _Refused as problem:
+            answer = self.server.serves(self._parse_request(), self.server.listener.at)
+        except _BadRequest as problem:
             answer, self.close_connection = refusal(problem.status, str(problem)), True
         except Unreachable as problem:
             answer = refusal(500, str(problem))
         self._send(answer)
 
     def __getattr__(self, name: str) -> Any:
-        """The library looks for a function by the request's method."""
+        """Dispatch the `do_METHOD` lookups of the base class to `serve`."""
         if name in _METHODS:
             return self.serve
         raise AttributeError(name)
 
-    def _asked(self) -> Request:
+    def _parse_request(self) -> Request:
         if not self.path.startswith("/"):
-            raise _Refused(400, "the agent is asked for paths, not for other servers")
+            raise _BadRequest(400, "the request target must be a path: the agent is not a forward proxy")
         headers = tuple((name, value) for name, value in self.headers.items() if name.lower() != "x-vault-token")
         token = (self.headers.get("X-Vault-Token") or "").strip()
-        return Request(self.command, quote(self.path, safe=_AS_IT_IS, encoding="latin-1"), headers, self._body(), token)
+        return Request(self.command, quote(self.path, safe=_UNQUOTED, encoding="latin-1"), headers, self._body(), token)
 
     def _body(self) -> bytes:
         length, coding = self.headers.get("Content-Length"), self.headers.get("Transfer-Encoding")
         if coding is not None and length is None and coding.strip().lower() == "chunked":
             return b"".join(self._chunks())
         if coding is not None or not (length or "0").isdecimal():
-            raise _Refused(400, "how long the request is cannot be told")
+            raise _BadRequest(400, "the request has an invalid Content-Length or Transfer-Encoding")
         return self._read(int(length or 0))
 
     def _chunks(self) -> Iterator[bytes]:
@@ -217,21 +217,23 @@ class _Handler(BaseHTTPRequestHandler):
         while True:
             size = _CHUNK.fullmatch(self.rfile.readline(1024))
             if size is None:
-                raise _Refused(400, "the request is not in pieces as it says")
+                raise _BadRequest(400, "the request has invalid chunked encoding")
             if not int(size[1], 16):
                 break
             yield self._read(int(size[1], 16), left)
             left -= int(size[1], 16)
             self.rfile.readline(3)
-        while self.rfile.readline(1024).strip():  # headers behind the body
+        while self.rfile.readline(1024).strip():  # trailers
             pass
 
     def _read(self, count: int, most: int = BODY_BYTES_MAX) -> bytes:
         if count > most:
-            raise _Refused(413, f"the agent passes on at most {BODY_BYTES_MAX} bytes: send this to a node")
+            raise _BadRequest(
+                413, f"the agent forwards at most {BODY_BYTES_MAX} bytes: send this request directly to a node"
+            )
         found = self.rfile.read(count)
         if len(found) < count:
-            raise _Refused(400, "the request broke off")
+            raise _BadRequest(400, "the request body is truncated")
         return found
 
     def _send(self, answer: Answer) -> None:
@@ -260,30 +262,30 @@ class _Handler(BaseHTTPRequestHandler):
             if chunked:
                 self.wfile.write(b"0\r\n\r\n")
         except Unreachable:
-            self.close_connection = True  # without the end, by which the other side knows
+            self.close_connection = True  # the missing final chunk signals the failure
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:  # noqa: ARG002
-        """What the library refuses, as JSON."""
+        """Send the base class's errors as JSON."""
         self.close_connection = True
-        self._send(refusal(405 if code == 501 else code, message or "this is no request"))
+        self._send(refusal(405 if code == 501 else code, message or "malformed HTTP request"))
 
     def log_message(self, *_: object) -> None:
-        """Paths and headers are shown to nobody."""
+        """Log nothing, because paths and headers may be sensitive."""
 
 
-class _Refused(Exception):
+class _BadRequest(Exception):
     def __init__(self, status: int, why: str) -> None:
         super().__init__(why)
         self.status = status
 
 
 def refusal(status: int, *why: str) -> Answer:
-    """As Vault says that something is wrong."""
+    """Return an error response in Vault's format."""
     return Answer(status, (("Content-Type", "application/json"),), json.dumps({"errors": why}).encode() + b"\n")
 
 
 def _is_served(path: str) -> bool:
-    """Whether somebody listens on a socket."""
+    """Return whether a process is listening on a Unix socket."""
     with socket.socket(socket.AF_UNIX) as trying:
         try:
             trying.connect(path)
@@ -305,16 +307,16 @@ def _context(tls: ServerTls | None) -> ssl.SSLContext | None:
             context.load_verify_locations(tls.client_ca_file)
             context.verify_mode = ssl.CERT_REQUIRED
     except (OSError, ValueError) as problem:
-        why = getattr(problem, "strerror", None) or "it is no PEM, or the key is another's"
-        raise LocalError(f"the listener's files for TLS cannot be used: {why}.", field="listener") from None
+        why = getattr(problem, "strerror", None) or "a file is not valid PEM, or the key does not match the certificate"
+        raise LocalError(f"cannot load the listener's TLS files: {why}.", field="listener") from None
     return context
 
 
 def check_tls(listeners: Iterable[Listening]) -> None:
-    """Raise LocalError when the files of one cannot be used."""
+    """Raise LocalError if any listener's TLS files cannot be loaded."""
     for at in listeners:
         _context(at.tls)
 
 
 def _no_password() -> str:
-    raise ValueError  # nobody is there to be asked for it
+    raise ValueError  # the agent cannot prompt for a key's password

@@ -1,4 +1,4 @@
-"""`holdfast operator replication`: this cluster's part in the replication between clusters."""
+"""`holdfast operator replication`: manages DR and performance replication between clusters."""
 
 from __future__ import annotations
 
@@ -20,16 +20,20 @@ _DR = f"{_BASE}/dr"
 _performance = click.option(
     "--performance",
     is_flag=True,
-    help="For a secondary that serves, under tokens of its own; else for disaster recovery.",
+    help="Use performance replication, whose secondaries serve requests with their own tokens, instead of disaster"
+    " recovery (DR).",
 )
 _operation_token = click.option(
-    "--dr-operation-token", default="", metavar="TOKEN", help="Of `generate-root -dr-token`; asked for unseen, or -."
+    "--dr-operation-token",
+    default="",
+    metavar="TOKEN",
+    help="Token from `generate-root -dr-token`, or - for standard input. Prompted for if omitted.",
 )
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def replication() -> None:
-    """Copy this cluster to others, and go on with a copy when it is lost.
+    """Manage DR and performance replication.
 
     \b
     Examples:
@@ -44,20 +48,22 @@ def replication() -> None:
 @replication.command(context_settings=SETTINGS)
 @pass_app
 def status(app: App) -> None:
-    """Show what this cluster is to others, how far its secondaries are, or how far it is itself. Needs no token.
+    """Show the replication mode and lag.
+
+    A primary shows the lag of each secondary, and a secondary shows its own. Needs no token.
 
     \b
     Example:
       holdfast operator replication status
     """
     both = app.read(f"{_BASE}/status")
-    app.show({"data": both}, lambda: _texts(both))
+    app.show({"data": both}, lambda: _format_statuses(both))
 
 
 @replication.command("enable-primary", context_settings=SETTINGS)
 @pass_app
 def enable_primary(app: App) -> None:
-    """Let this cluster have secondaries.
+    """Enable this cluster as a replication primary.
 
     \b
     Example:
@@ -69,47 +75,50 @@ def enable_primary(app: App) -> None:
 @replication.command("secondary-token", context_settings=SETTINGS)
 @click.argument("name")
 @_performance
-@click.option("--ttl", metavar="DURATION", help="How long it can be used.  [default: 30m]")
+@click.option("--ttl", metavar="DURATION", help="Time until the activation token expires.  [default: 30m]")
 @pass_app
 def make_secondary_token(app: App, name: str, performance: bool, ttl: str | None) -> None:  # noqa: FBT001
-    """Print a token that lets another cluster in as the secondary NAME, once.
+    """Create an activation token for a secondary.
 
-    Whoever uses it gets all data of this cluster. Revoke the secondary to end that.
+    The token can be used once, to add a cluster as the secondary NAME. Anyone who uses it receives all of this
+    cluster's data until the secondary is revoked.
 
     \b
     Examples:
       holdfast operator replication secondary-token paris
       holdfast operator replication secondary-token -ttl=2h paris
     """
-    given = {"id": name} | ({} if ttl is None else {"ttl": ttl})
-    made = app.write(f"{_base(performance)}/primary/secondary-token", given)
-    app.show(made, lambda: str(made["token"]))
+    parameters = {"id": name} | ({} if ttl is None else {"ttl": ttl})
+    created = app.write(f"{_base(performance)}/primary/secondary-token", parameters)
+    app.show(created, lambda: str(created["token"]))
 
 
 @replication.command("revoke-secondary", context_settings=SETTINGS)
 @click.argument("name")
 @pass_app
 def revoke_secondary(app: App, name: str) -> None:
-    """Revoke a secondary, or its unused token. The secondary keeps the data that it has.
+    """Revoke a secondary or its unused activation token.
 
-    Revoking a secondary also rotates the data key and invalidates all batch tokens, because it could create them. If
-    you no longer trust it, run `holdfast operator rekey -init -rotate-root-key` afterwards.
+    The secondary keeps the data that it has. Revoking a secondary also rotates the data key and invalidates all batch
+    tokens, because it could create them. If you no longer trust it, run `holdfast operator rekey -init
+    -rotate-root-key` afterwards.
 
     \b
     Example:
       holdfast operator replication revoke-secondary paris
     """
     app.write(f"{_DR}/primary/revoke-secondary", {"id": name})
-    app.say(f"{name} gets nothing more.")
+    app.say(f"Revoked {name}. It receives no further data.")
 
 
 @replication.command("stop-writes-after", context_settings=SETTINGS)
 @click.argument("duration")
 @pass_app
 def stop_writes_after(app: App, duration: str) -> None:
-    """Have this primary take no writes unless a secondary has all that is older than DURATION; 0 ends that.
+    """Reject writes when all secondaries lag too far.
 
-    So nothing is written that a promoted secondary lacks, but for that time. A promotion waits as long.
+    The primary accepts writes only while a secondary has everything older than DURATION; 0 disables the limit. A
+    promoted secondary then lacks at most that period of writes. A promotion waits for the same duration.
 
     \b
     Examples:
@@ -122,32 +131,41 @@ def stop_writes_after(app: App, duration: str) -> None:
 @replication.command("enable-secondary", context_settings=SETTINGS)
 @click.argument("secondary_token", metavar="[TOKEN]", required=False)
 @_performance
-@click.option("--confirm", default="", metavar="CLUSTER", help="This cluster's name, where it holds secrets.")
+@click.option(
+    "--confirm",
+    default="",
+    metavar="CLUSTER",
+    help="This cluster's name, to confirm replacing the secrets that it holds.",
+)
 @pass_app
 def enable_secondary(app: App, secondary_token: str | None, performance: bool, confirm: str) -> None:  # noqa: FBT001
-    """Make this cluster a secondary. The TOKEN is the primary's: asked for unseen, or - for standard input.
+    """Enable this cluster as a replication secondary.
 
-    All that this cluster holds is replaced; with -performance its tokens and leases stay. Its own unseal keys go on
-    opening it.
+    TOKEN is the primary's activation token. Omit it for a hidden prompt, or pass - to read standard input.
+
+    All of this cluster's data is replaced; with -performance its tokens and leases are kept. Its own unseal keys remain
+    valid.
 
     \b
     Examples:
       holdfast operator replication enable-secondary - < token.txt
       holdfast operator replication enable-secondary -confirm=paris -
     """
-    given = {"token": _secondary_token(secondary_token)}
-    _change(app, "secondary/enable", given | ({"confirm": confirm} if confirm else {}), performance=performance)
+    parameters = {"token": _secondary_token(secondary_token)}
+    _change(app, "secondary/enable", parameters | ({"confirm": confirm} if confirm else {}), performance=performance)
 
 
 @replication.command(context_settings=SETTINGS)
 @_operation_token
 @_performance
 @click.option("--force", is_flag=True, help="Promote even if the data is from an earlier primary or failed the check.")
-@click.option("--dry-run", is_flag=True, help="Only check the data, and show what a promotion would leave behind.")
+@click.option("--dry-run", is_flag=True, help="Only check the data, and show what a promotion would lose.")
 @yes_option
 @pass_app
 def promote(app: App, dr_operation_token: str, performance: bool, force: bool, dry_run: bool, yes: bool) -> None:  # noqa: FBT001
-    """Make this secondary the primary. The old primary need not run; when it is back, it follows this one.
+    """Promote this secondary to primary.
+
+    The old primary does not need to be running. When it returns, it becomes a secondary of this cluster.
 
     \b
     Examples:
@@ -162,9 +180,9 @@ def promote(app: App, dr_operation_token: str, performance: bool, force: bool, d
         if not report["promotable"]:
             raise FailedPrecondition(f"this secondary is not ready for promotion: {'; '.join(report['problems'])}")
         return
-    app.confirm("What the primary accepted and has not sent yet is missing here until you re-apply it.", yes=yes)
-    given: dict[str, Any] = {"force": True} if force else {}
-    _change(app, "secondary/promote", given | _operation(dr_operation_token, performance), performance=performance)
+    app.confirm("Writes that the primary has not replicated yet will be missing here until you re-apply them.", yes=yes)
+    parameters: dict[str, Any] = {"force": True} if force else {}
+    _change(app, "secondary/promote", parameters | _operation(dr_operation_token, performance), performance=performance)
 
 
 @replication.command(context_settings=SETTINGS)
@@ -172,16 +190,17 @@ def promote(app: App, dr_operation_token: str, performance: bool, force: bool, d
 @yes_option
 @pass_app
 def demote(app: App, performance: bool, yes: bool) -> None:  # noqa: FBT001
-    """Make this primary a secondary, which waits to be given a primary, or promoted.
+    """Demote this primary to a secondary.
 
-    Until then it serves nothing; with -performance, what needs no write.
+    Until it is given a new primary or promoted, it serves no requests or, with -performance, only requests that need no
+    write.
 
     \b
     Examples:
       holdfast operator replication demote
       holdfast operator replication demote -performance
     """
-    app.confirm(f"This cluster {'takes no more writes' if performance else 'stops serving'}.", yes=yes)
+    app.confirm(f"This cluster {'stops accepting writes' if performance else 'stops serving requests'}.", yes=yes)
     _change(app, "primary/demote", performance=performance)
 
 
@@ -191,16 +210,21 @@ def demote(app: App, performance: bool, yes: bool) -> None:  # noqa: FBT001
 @_operation_token
 @pass_app
 def update_primary(app: App, secondary_token: str | None, performance: bool, dr_operation_token: str) -> None:  # noqa: FBT001
-    """Have this secondary follow another primary. Only what differs is sent. The TOKEN is the new primary's.
+    """Point this secondary at a different primary.
+
+    TOKEN is the new primary's activation token. Only the differences are transferred.
 
     \b
     Example:
       holdfast operator replication update-primary -dr-operation-token=hfo.… - < token.txt
     """
     piped = (secondary_token, dr_operation_token).count("-")
-    given = {"token": _secondary_token(secondary_token, line=piped > 1)}
+    parameters = {"token": _secondary_token(secondary_token, line=piped > 1)}
     _change(
-        app, "secondary/update-primary", given | _operation(dr_operation_token, performance), performance=performance
+        app,
+        "secondary/update-primary",
+        parameters | _operation(dr_operation_token, performance),
+        performance=performance,
     )
 
 
@@ -209,44 +233,46 @@ def update_primary(app: App, secondary_token: str | None, performance: bool, dr_
 @yes_option
 @pass_app
 def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT001
-    """End this cluster's part in the replication. Its data stays, and a secondary serves it from then on.
+    """Disable replication on this cluster.
+
+    Its data is kept, and a former secondary starts serving it.
 
     \b
     Examples:
       holdfast operator replication disable
       holdfast operator replication disable -dr-operation-token=hfo.…
     """
-    app.confirm("This cluster will be on its own.", yes=yes)
+    app.confirm("This cluster will stop replicating.", yes=yes)
     with app.client() as client:
         both = client.logical.read(f"{_BASE}/status").data or {}
-        kind = next((kind for kind, found in both.items() if found["mode"] == "secondary"), "")
+        kind = next((kind for kind, state in both.items() if state["mode"] == "secondary"), "")
         if kind == "performance" and dr_operation_token and not both[kind].get("copied", both[kind]["whole"]):
             kind = "dr"  # during a copy, it accepts an operation token only
         if kind:
-            given = _operation(dr_operation_token, kind == "performance")
-            client.logical.write(f"{_BASE}/{kind}/secondary/disable", given)
+            parameters = _operation(dr_operation_token, kind == "performance")
+            client.logical.write(f"{_BASE}/{kind}/secondary/disable", parameters)
         else:
-            for kind in both:  # the first ends both where there are no secondaries of the other kind
+            for kind in both:  # disabling one kind disables both if the other has no secondaries
                 if (client.logical.read(f"{_BASE}/{kind}/status").data or {})["mode"] == "primary":
                     client.logical.write(f"{_BASE}/{kind}/primary/disable", {})
-    app.say("This cluster does not replicate any more.")
+    app.say("Replication is disabled.")
 
 
 replication.add_command(unsent)
 
 
-def _secondary_token(given: str | None, *, line: bool = False) -> str:
-    if given == "-" and not line:
+def _secondary_token(argument: str | None, *, line: bool = False) -> str:
+    if argument == "-" and not line:
         return input_joined()
-    return _secret(given, "Secondary token (will be hidden): ")
+    return _secret(argument, "Secondary token (will be hidden): ")
 
 
-def _secret(given: str | None, prompt: str) -> str:
-    return input_line() if given == "-" else given or hidden(prompt)
+def _secret(argument: str | None, prompt: str) -> str:
+    return input_line() if argument == "-" else argument or hidden(prompt)
 
 
 def _operation(token: str, performance: bool) -> dict[str, Any]:  # noqa: FBT001
-    """What the holders of shares allow it with, where it takes that."""
+    """Return the DR operation token parameter, which performance replication does not need."""
     return {} if performance else {"dr_operation_token": _secret(token, "Operation token (will be hidden): ")}
 
 
@@ -259,37 +285,35 @@ def _change(app: App, path: str, data: Mapping[str, Any] | None = None, *, perfo
         _show(app, change(client, path, data or {}, base=_base(performance)))
 
 
-def _show(app: App, found: Mapping[str, Any]) -> None:
-    app.show({"data": dict(found)}, lambda: _text(found))
+def _show(app: App, state: Mapping[str, Any]) -> None:
+    app.show({"data": dict(state)}, lambda: _format_status(state))
 
 
-def _texts(both: Mapping[str, Any]) -> str:
-    """Both kinds, as far as there is something to say of them."""
-    used = {kind: found for kind, found in both.items() if found.get("secondaries") or found["mode"] == "secondary"}
+def _format_statuses(both: Mapping[str, Any]) -> str:
+    """Format the status of each replication kind that is in use."""
+    used = {kind: state for kind, state in both.items() if state.get("secondaries") or state["mode"] == "secondary"}
     if len(used) < 2:
-        return _text(next(iter(used.values()), both["dr"]))
-    return "\n\n".join(f"For {kind}:\n{_text(found)}" for kind, found in used.items())
+        return _format_status(next(iter(used.values()), both["dr"]))
+    return "\n\n".join(f"For {kind}:\n{_format_status(state)}" for kind, state in used.items())
 
 
-def _text(found: Mapping[str, Any]) -> str:
-    mode = found.get("mode", "disabled")
+def _format_status(state: Mapping[str, Any]) -> str:
+    mode = state.get("mode", "disabled")
     if mode == "disabled":
-        return (
-            "This cluster does not replicate. `holdfast operator replication enable-primary` lets it have secondaries."
-        )
-    facts: dict[str, object] = {"Mode": mode, "Epoch": found["epoch"]["number"]}
-    if found["stop_writes_after_seconds"]:
-        facts["Stops Writes After"] = f"{found['stop_writes_after_seconds']}s without a secondary"
-    if found.get("has_unsent"):
+        return "Replication is disabled. Enable it with `holdfast operator replication enable-primary`."
+    facts: dict[str, object] = {"Mode": mode, "Epoch": state["epoch"]["number"]}
+    if state["stop_writes_after_seconds"]:
+        facts["Stops Writes After"] = f"{state['stop_writes_after_seconds']}s without a secondary"
+    if state.get("has_unsent"):
         facts["Unsent Changes"] = "retained: see `holdfast operator replication unsent list`"
     if mode == "secondary":
-        return pairs(facts | _secondary(found))
-    if found.get("fenced"):
+        return pairs(facts | _secondary(state))
+    if state.get("fenced"):
         facts["Fenced"] = "yes: writes are rejected until the secondaries are back"
-    if found["superseding"]:
-        facts["Not Reached Yet"] = f"{found['superseding']}: does not know of the promotion"
-    if found["invited"]:
-        facts["Invited"] = ", ".join(found["invited"])
+    if state["superseding"]:
+        facts["Not Reached Yet"] = f"{state['superseding']}: not yet notified of the promotion"
+    if state["invited"]:
+        facts["Invited"] = ", ".join(state["invited"])
     rows = [
         [
             one["node_id"],
@@ -299,7 +323,7 @@ def _text(found: Mapping[str, Any]) -> str:
             "unknown" if one.get("canary_ms") is None else f"{one['canary_ms'] / 1000:.2f}s",
             one["last_heartbeat"] or "never",
         ]
-        for one in found["secondaries"]
+        for one in state["secondaries"]
     ]
     listed = (
         table(["Secondary", "Connection", "State", "Behind", "Round Trip", "Last Report"], rows)
@@ -309,26 +333,26 @@ def _text(found: Mapping[str, Any]) -> str:
     return f"{pairs(facts)}\n\n{listed}"
 
 
-def _secondary(found: Mapping[str, Any]) -> dict[str, object]:
-    primary, problems = found["primary"], found.get("problems", ["a copy has not ended"])  # 0.2.0 names none
+def _secondary(state: Mapping[str, Any]) -> dict[str, object]:
+    primary, problems = state["primary"], state.get("problems", ["a copy is incomplete"])  # 0.2.0 names none
     facts: dict[str, object] = {
         "Primary": "none" if primary is None else primary["cluster_name"],
-        "State": found["activity"],
-        "Behind": _lag(found),
-        "Can Be Promoted": "yes" if found["whole"] else f"not yet: {'; '.join(problems)}",
-        "Last Contact": found["last_contact"] or "never",
+        "State": state["activity"],
+        "Behind": _lag(state),
+        "Can Be Promoted": "yes" if state["whole"] else f"not yet: {'; '.join(problems)}",
+        "Last Contact": state["last_contact"] or "never",
     }
-    if found.get("last_check"):
-        facts["Last Check"] = found["last_check"]
-    if found["activity"] == "copying":
+    if state.get("last_check"):
+        facts["Last Check"] = state["last_check"]
+    if state["activity"] == "copying":
         facts["Copied"] = (
-            f"{found['records_received']:,} records, {found['received_bytes'] / 2**20:,.0f} MiB;"
-            f" {found['ranges_compared']:,} ranges of about 500 records compared"
+            f"{state['records_received']:,} records, {state['received_bytes'] / 2**20:,.0f} MiB;"
+            f" {state['ranges_compared']:,} ranges of about 500 records compared"
         )
-    if found["compared_at_index"]:
-        facts["Digests Agree"] = f"up to entry {found['compared_at_index']:,}"
-    if found["trouble"]:
-        facts["Trouble"] = found["trouble"]
+    if state["compared_at_index"]:
+        facts["Digests Agree"] = f"up to entry {state['compared_at_index']:,}"
+    if state["trouble"]:
+        facts["Trouble"] = state["trouble"]
     return facts
 
 
@@ -344,7 +368,7 @@ def _dry_run_text(report: Mapping[str, Any]) -> str:
     return pairs(facts)
 
 
-def _lag(found: Mapping[str, Any]) -> str:
-    if found["lag_ms"] is None:
+def _lag(state: Mapping[str, Any]) -> str:
+    if state["lag_ms"] is None:
         return "unknown"
-    return f"{found['lag_entries'] or 0} entries, {found['lag_ms'] / 1000:.1f}s"
+    return f"{state['lag_entries'] or 0} entries, {state['lag_ms'] / 1000:.1f}s"

@@ -461,7 +461,7 @@ def test_a_listener_may_want_certificates_and_reads_its_own_again(tmp_path: Path
         listener.reload()
         assert ask(shows=True) != first
         (tmp_path / "node.key").write_text("nonsense")
-        with pytest.raises(LocalError, match="cannot be used"):
+        with pytest.raises(LocalError, match="cannot load the listener's TLS files"):
             listener.reload()
     finally:
         listener.close()
