@@ -391,7 +391,8 @@ class Agent:
         try:
             return template.render()
         except TemplateError as error:
-            raise TemplateError(f"the template for {spec.destination or spec.variable}: {error}") from None
+            name = spec.destination or spec.variable
+            raise LocalError(f"the template for {name}: {error}", field="template") from None
 
     def _write_file(self, spec: Rendered, text: str) -> bool:
         path = Path(spec.destination)

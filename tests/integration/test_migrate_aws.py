@@ -83,7 +83,7 @@ def test_names_that_become_one_path_are_reported(holdfast: Holdfast, aws: Any) -
     aws.create_secret(Name="a/b", SecretString="1")
     aws.create_secret(Name="/a//b", SecretString="2")
     report = holdfast("migrate aws -to=secret/one")
-    assert "a/b: /a//b has the same path in the target" in report
+    assert "a/b: /a//b maps to the same target path" in report
 
 
 def test_missing_settings_are_named(holdfast: Holdfast, aws: Any, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -38,7 +38,7 @@ def test_secrets_arrive_with_versions_tags_and_times(holdfast: Holdfast, vault: 
     vault.busy = 2
 
     report = holdfast(f"migrate azure -source={vault.address} -to=secret/azure")
-    assert "site: it belongs to a certificate" in report
+    assert "site: this secret is managed by a Key Vault certificate" in report
     assert "db: copied: versions without data, because they are deleted or disabled in the source: 1" in report
     assert "the target matches the source" in report
     found = holdfast.json("kv get secret/azure/db")["data"]

@@ -30,13 +30,13 @@ def test_a_refusal_leads_to_the_rule_that_is_missing(holdfast: Command) -> None:
     assert 'path "secret/data/billing/db"' in holdfast("kv get -output-policy secret/billing/db").out
     explained = holdfast("policy why-denied -policies=billing secret/billing/db")
     assert "read secret/data/billing/db: DENIED" in explained.out
-    assert "what a policy has to name, is secret/data/billing/db" in explained.err
+    assert "a policy must name is secret/data/billing/db" in explained.err
     assert (
         "list secret/metadata/billing: DENIED"
         in holdfast("policy why-denied -policies=billing -operation=list secret/billing/").out
     )
     mistyped = holdfast("policy why-denied -policies=billign,default secret/billing/db").out
-    assert "no policy is named billign: write it, or correct the name" in mistyped
+    assert "no policy is named billign: create it, or correct the name" in mistyped
     assert "no policy is named" not in explained.out
     assert "read sys/mounts: DENIED" in holdfast("policy why-denied -policies=billing sys/mounts").out
 
@@ -67,9 +67,9 @@ def test_a_path_without_a_secret_leads_to_those_that_are_there(holdfast: Command
     assert "`holdfast kv get secret/shop/db`" in holdfast("kv get secret/data/shop/db", code=2).err
     for mistyped in ("secret/shop/bd", "secret/shop/"):
         missing = holdfast("kv get", mistyped, code=2).err
-        assert f"{mistyped.rstrip('/')}. See what is there: `holdfast kv list secret/shop/`" in missing
+        assert f"{mistyped.rstrip('/')}. List the existing secrets with `holdfast kv list secret/shop/`" in missing
     assert "kv list" not in holdfast("kv get -namespace=nowhere secret/shop/db", code=2).err
-    assert "secret/shop/bd, if it was there" in holdfast("kv delete secret/shop/bd").out
+    assert "secret/shop/bd, if it existed" in holdfast("kv delete secret/shop/bd").out
 
 
 def test_a_login_by_a_method_that_is_not_enabled_leads_to_those_that_are(holdfast: Command) -> None:

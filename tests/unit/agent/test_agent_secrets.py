@@ -12,8 +12,8 @@ from holdfast.client.agent.agent import Agent
 from holdfast.client.agent.secrets import RETRY_S, Secrets
 from holdfast.client.agent.settings import read
 from holdfast.client.config import ClientConfig
+from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
-from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.proto.errors import HoldfastError, NotFound, OutcomeUnknown, Overloaded, PermissionDenied, Unavailable
 
 
@@ -136,7 +136,7 @@ def test_one_template_that_cannot_be_filled_keeps_no_other_waiting(tmp_path: Pat
     agent._secrets._client = mock.Mock()
     agent._secrets._client.logical.read = cluster.ask
     for _ in range(2):
-        with pytest.raises(TemplateError, match="/a: line 1: secret: none"):
+        with pytest.raises(LocalError, match="/a: line 1: secret: none"):
             agent._render_all()
     assert (tmp_path / "b").read_text() == "first"
     assert not (tmp_path / "a").exists()
