@@ -36,13 +36,13 @@ _MODULES = {
 
 def __getattr__(name: str) -> object:
     if name == "errors":
-        found: object = importlib.import_module("holdfast.proto.errors")
+        attribute: object = importlib.import_module("holdfast.proto.errors")
     elif name in _MODULES:
-        found = getattr(importlib.import_module(_MODULES[name]), name)
+        attribute = getattr(importlib.import_module(_MODULES[name]), name)
     else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    globals()[name] = found
-    return found
+    globals()[name] = attribute
+    return attribute
 
 
 def __dir__() -> list[str]:

@@ -58,8 +58,10 @@ class AsyncClient(ClientBase):
         self._methods: dict[tuple[str, str], aio.UnaryUnaryMultiCallable[Any, Any]] = {}
         self._closed = False
         self._loop: asyncio.AbstractEventLoop | None = None
-        given = self._state.config
-        self._hedges = given.hedged_reads and len(given.targets) > 1 and not given.mfa  # passcodes are single-use
+        settings = self._state.config
+        self._hedges = (
+            settings.hedged_reads and len(settings.targets) > 1 and not settings.mfa
+        )  # passcodes are single-use
         self.kv = AsyncKv(self._execute, self._watch)
         self.sys = AsyncSys(self._execute)
         self.raft = AsyncRaft(self._execute)

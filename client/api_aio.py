@@ -43,9 +43,9 @@ def awaited(blocking: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[
 
     @functools.wraps(blocking)
     async def method(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        made: list[Call[T]] = []
-        blocking(SimpleNamespace(_run=made.append), *args, **kwargs)
-        return cast("T", await self._run(made[0]))
+        recorded: list[Call[T]] = []
+        blocking(SimpleNamespace(_run=recorded.append), *args, **kwargs)
+        return cast("T", await self._run(recorded[0]))
 
     return method
 

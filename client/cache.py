@@ -111,9 +111,9 @@ class CachedKv:
         key = Key.of(mount, path, version)
         with self._lock:
             self._check_token()
-            if (kept := self._entries.fresh(key, self._clock())) is not None:
+            if (cached := self._entries.fresh(key, self._clock())) is not None:
                 self.counts.kept += 1
-                return kept
+                return cached
             generation = self._entries.generation
             flight = self._flights.get((key, generation))
             if leads := flight is None:
@@ -208,9 +208,9 @@ class AsyncCachedKv:
         """Read a secret like `client.kv.get`, with the same errors, but from the cache if it is fresh."""
         key = Key.of(mount, path, version)
         self._check_token()
-        if (kept := self._entries.fresh(key, self._clock())) is not None:
+        if (cached := self._entries.fresh(key, self._clock())) is not None:
             self.counts.kept += 1
-            return kept
+            return cached
         generation = self._entries.generation
         flight = self._flights.get((key, generation))
         if flight is None:

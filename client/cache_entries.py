@@ -122,11 +122,11 @@ class Entries:
                 entry.watched = False
 
     def _within(self, key: Key, now: float, age_s: float) -> KvSecret | None:
-        kept = self._kept.get(key)
-        if kept is None or now - kept.as_of_s >= age_s:
+        entry = self._kept.get(key)
+        if entry is None or now - entry.as_of_s >= age_s:
             return None
         self._kept.move_to_end(key)
-        return own(kept.secret, flat=kept.flat)
+        return own(entry.secret, flat=entry.flat)
 
 
 def own(secret: KvSecret, *, flat: bool = False) -> KvSecret:

@@ -14,11 +14,11 @@ def parse_duration(text: str, *, field: str) -> timedelta:
 
     Raises LocalError, naming `field`, for an invalid or negative duration.
     """
-    found = parse_seconds(text.strip())
-    if found is None:
+    parsed = parse_seconds(text.strip())
+    if parsed is None:
         raise LocalError(f"{field}: {text!r} is not a duration; use a value such as 30s, 1h30m or 500ms.", field=field)
     try:
-        return timedelta(seconds=float(found))
+        return timedelta(seconds=float(parsed))
     except OverflowError:
         raise LocalError(f"{field}: {text!r} is too long a duration.", field=field) from None
 

@@ -24,10 +24,10 @@ def change(client: Client, path: str, data: Mapping[str, Any], *, base: str = DR
     try:
         return dict(client.logical.write(f"{base}/{path}", data).data or {})
     except OutcomeUnknown:
-        found = dict(client.logical.read(f"{base}/status").data or {})
-        if path not in _BECOMES or found.get("mode") != _BECOMES[path]:
+        status = dict(client.logical.read(f"{base}/status").data or {})
+        if path not in _BECOMES or status.get("mode") != _BECOMES[path]:
             raise
-        return found
+        return status
 
 
 def promote(secondary: Client, shares: Sequence[str]) -> None:
@@ -38,11 +38,11 @@ def promote(secondary: Client, shares: Sequence[str]) -> None:
 def operation_token(secondary: Client, shares: Sequence[str]) -> str:
     """Generate a single-use DR operation token from key shares. Raises HoldfastError."""
     path = f"{DR}/secondary/generate-operation-token"
-    began = secondary.logical.write(f"{path}/attempt", {}).data or {}
+    attempt = secondary.logical.write(f"{path}/attempt", {}).data or {}
     encoded = ""
     for share in shares:
-        answer = secondary.logical.write(f"{path}/update", {"key": share, "nonce": began["nonce"]}).data or {}
-        if encoded := answer.get("encoded_token", ""):
+        progress = secondary.logical.write(f"{path}/update", {"key": share, "nonce": attempt["nonce"]}).data or {}
+        if encoded := progress.get("encoded_token", ""):
             break
     mixed = base64.b64decode(encoded + "=" * (-len(encoded) % 4))
-    return bytes(a ^ b for a, b in zip(mixed, began["otp"].encode(), strict=True)).decode()
+    return bytes(a ^ b for a, b in zip(mixed, attempt["otp"].encode(), strict=True)).decode()

@@ -169,8 +169,8 @@ class ClientState:
         return self._common
 
     def _common_metadata(self) -> tuple[tuple[str, str], ...]:
-        given = ("x-holdfast-token", self._token), ("x-holdfast-namespace", self.config.namespace)
-        return tuple((name, value) for name, value in given if value)
+        pairs = ("x-holdfast-token", self._token), ("x-holdfast-namespace", self.config.namespace)
+        return tuple((name, value) for name, value in pairs if value)
 
     def begin(self, call: Call[Any], now: float) -> CallSession:
         """Start the session of one call at the monotonic time `now`, in seconds."""

@@ -198,11 +198,11 @@ def _identity(response: Any) -> Any:
 
 
 def _stored(response: pb.ListSnapshotsResponse) -> StoredSnapshots:
-    found = (
-        StoredSnapshot(one.name, one.size, datetime.fromtimestamp(one.created, UTC), one.index)
-        for one in response.snapshots
+    snapshots = (
+        StoredSnapshot(entry.name, entry.size, datetime.fromtimestamp(entry.created, UTC), entry.index)
+        for entry in response.snapshots
     )
-    return StoredSnapshots(response.target, tuple(found))
+    return StoredSnapshots(response.target, tuple(snapshots))
 
 
 def _receive(stream: Iterator[pb.SaveSnapshotResponse], new: NewFile, progress: Progress) -> pb.SavedSnapshot:

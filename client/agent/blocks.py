@@ -80,7 +80,7 @@ def strings(value: Any) -> str | list[str]:
     """Parse a command: a list of arguments, or a shell command line."""
     if isinstance(value, str):
         return value
-    if isinstance(value, list) and value and all(isinstance(one, str) for one in value):
+    if isinstance(value, list) and value and all(isinstance(element, str) for element in value):
         return value if len(value) > 1 or " " not in value[0] else value[0]
     raise Wrong('a command, such as ["systemctl", "reload", "app"]')
 
@@ -147,7 +147,7 @@ class Block:
 
     def blocks(self, name: str, *, most: int = 0, config: bool = False) -> Iterator[Block]:
         """Yield the nested blocks with this name, at most `most` if set. `config` allows a `config` block in each."""
-        result = [one for item in self._body.items if item.key == name for one in self._of(item, config=config)]
+        result = [element for item in self._body.items if item.key == name for element in self._of(item, config=config)]
         self._known.add(name)
         if most and len(result) > most:
             self._blocks.refuse(result[most]._at, f"only one {self._named(name)} is allowed")  # noqa: SLF001
@@ -161,11 +161,11 @@ class Block:
                 self._blocks.refuse(item.at, f"{self._named(item.key)} must be a block")
                 continue
             inner = value.value.items
-            labels = not item.labels and inner and all(isinstance(one.value.value, Body) for one in inner)
-            if labels and not (config and any(one.key == "config" for one in inner)) and item.key in _LABELLED:
-                for one in inner:
-                    assert isinstance(one.value.value, Body)
-                    yield Block(self._blocks, item.key, one.key, one.value.value, one.at)
+            labels = not item.labels and inner and all(isinstance(element.value.value, Body) for element in inner)
+            if labels and not (config and any(element.key == "config" for element in inner)) and item.key in _LABELLED:
+                for element in inner:
+                    assert isinstance(element.value.value, Body)
+                    yield Block(self._blocks, item.key, element.key, element.value.value, element.at)
             else:
                 yield Block(self._blocks, item.key, item.labels[0] if item.labels else "", value.value, item.at)
 
@@ -203,5 +203,5 @@ def _plain(value: Value) -> Any:
     if isinstance(value.value, Body):
         return {item.key: _plain(item.value) for item in value.value.items}
     if isinstance(value.value, list):
-        return [_plain(one) for one in value.value]
+        return [_plain(element) for element in value.value]
     return value.value

@@ -33,13 +33,13 @@ class Login:
         self._read: dict[str, str] = {}
         self.secret_id = ("", "")
         """The content of the secret ID file, and the secret ID after any unwrapping."""
-        known = _METHODS.get(method.type)
-        if known is None:
+        spec = _METHODS.get(method.type)
+        if spec is None:
             raise LocalError(
                 f"auto_auth.method: the type {method.type} is not supported; use one of {', '.join(sorted(_METHODS))}.",
                 field="config",
             )
-        self._data, accepted = known
+        self._data, accepted = spec
         if unknown := sorted(method.config.keys() - set(accepted)):
             raise LocalError(
                 f"auto_auth.method: {method.type} does not take {', '.join(unknown)}; it takes {', '.join(accepted)}.",
@@ -61,10 +61,10 @@ class Login:
         with Client(self._config) as client:
             if self.method.type == "token_file":
                 client.token = checked_token(data["token"])
-                found = client.logical.read("auth/token/lookup-self").data or {}
+                token_data = client.logical.read("auth/token/lookup-self").data or {}
                 return {
-                    "client_token": data["token"], "lease_duration": found.get("ttl", 0),
-                    "renewable": found.get("renewable", False),
+                    "client_token": data["token"], "lease_duration": token_data.get("ttl", 0),
+                    "renewable": token_data.get("renewable", False),
                 }  # fmt: skip
             response = client.logical.write(f"auth/{self.method.mount}/{path}", data)
             return _token_of(response)
@@ -99,10 +99,10 @@ class Login:
                     field="secret_id_response_wrapping_path",
                 )
             client.token = token
-            found = (client.logical.write("sys/wrapping/unwrap").data or {}).get("secret_id")
-        if not isinstance(found, str):
+            secret_id = (client.logical.write("sys/wrapping/unwrap").data or {}).get("secret_id")
+        if not isinstance(secret_id, str):
             raise LocalError("the wrapped response contains no secret ID.", field="secret_id_file_path")
-        return found
+        return secret_id
 
     def __repr__(self) -> str:
         return f"<Login by {self.method.type}>"
@@ -127,16 +127,16 @@ def _flag(config: Config, name: str, *, default: bool) -> bool:
 def _approle(login: Login, config: Config) -> tuple[str, dict[str, str]]:
     data = {"role_id": login.read_file("role_id_file_path")}
     if config.get("secret_id_file_path"):
-        before = login.secret_id
+        cached = login.secret_id
         removes = _flag(config, "remove_secret_id_file_after_reading", default=True)
-        given = login.read_file("secret_id_file_path", removes=removes)
+        content = login.read_file("secret_id_file_path", removes=removes)
         wrapped_at = str(config.get("secret_id_response_wrapping_path") or "")
-        if wrapped_at and given != before[0]:
-            before = (given, login.unwrap_secret_id(given, wrapped_at))
+        if wrapped_at and content != cached[0]:
+            cached = (content, login.unwrap_secret_id(content, wrapped_at))
         elif not wrapped_at:
-            before = (given, given)
-        login.secret_id = before
-        data["secret_id"] = before[1]
+            cached = (content, content)
+        login.secret_id = cached
+        data["secret_id"] = cached[1]
     return "login", data
 
 

@@ -119,11 +119,11 @@ class Secrets:
         entry = self._cache.get(key)
         if entry is None:
             try:
-                found = self._request(self._client.logical.list, key[0]).data or {}
+                listing = self._request(self._client.logical.list, key[0]).data or {}
             except NotFound:
-                found = {}
+                listing = {}
             entry = self._cache[key] = _CachedSecret(
-                {"keys": sorted(found.get("keys", []))}, self._clock() + self._interval_s
+                {"keys": sorted(listing.get("keys", []))}, self._clock() + self._interval_s
             )
         entry.asked = True
         names: list[str] = entry.value["keys"]
@@ -133,8 +133,8 @@ class Secrets:
         """Issue a certificate, and return it in the form of `pkiCert`."""
         data = self.secret(path, *members)["Data"]
         chain = [data["certificate"], *(data.get("ca_chain") or ([data["issuing_ca"]] if "issuing_ca" in data else []))]
-        found = {"Cert": data["certificate"], "Key": data.get("private_key", ""), "CA": data.get("issuing_ca", "")}
-        return {**found, "CAChain": chain[1:], "Pem": "\n".join([data["certificate"], found["Key"]]), "Data": found}
+        parts = {"Cert": data["certificate"], "Key": data.get("private_key", ""), "CA": data.get("issuing_ca", "")}
+        return {**parts, "CAChain": chain[1:], "Pem": "\n".join([data["certificate"], parts["Key"]]), "Data": parts}
 
     # --- the render cycle
 
@@ -280,11 +280,11 @@ class Secrets:
         """Return a path's mount and whether it is versioned. If the mount is not visible, the path is used as it is."""
         if path not in self._mounts:
             try:
-                found = self._request(self._client.logical.read, f"sys/internal/ui/mounts/{path}").data or {}
+                mount = self._request(self._client.logical.read, f"sys/internal/ui/mounts/{path}").data or {}
             except (NotFound, PermissionDenied, Unimplemented):
                 return path, False
-            versioned = found.get("type") == "kv" and (found.get("options") or {}).get("version") == "2"
-            self._mounts[path] = str(found.get("path", "")).strip("/"), versioned
+            versioned = mount.get("type") == "kv" and (mount.get("options") or {}).get("version") == "2"
+            self._mounts[path] = str(mount.get("path", "")).strip("/"), versioned
         return self._mounts[path]
 
 

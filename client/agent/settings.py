@@ -147,7 +147,7 @@ def read(source: str) -> AgentSettings:
     """Parse a configuration. Raises LocalError with one line per problem."""
     blocks = Blocks(source)
     top = blocks.top()
-    found = top.settings(_TOP)
+    top_values = top.settings(_TOP)
     method, sinks = _auto_auth(top)
     program = _program(top)
     templates = [*_templates(top), *_variables(top)]
@@ -166,13 +166,13 @@ def read(source: str) -> AgentSettings:
     top.ends("disable_idle_connections", "disable_keep_alives")
     settings = AgentSettings(
         client=client, method=method, sinks=sinks, templates=templates, program=program, proxy=proxy,
-        **found, **more, **retries,
+        **top_values, **more, **retries,
     )  # fmt: skip
     if method is None and sinks:
         blocks.refuse(None, "auto_auth.sink needs an auto_auth.method")
     if method is None and proxy.lends is not Lends.NEVER:
         blocks.refuse(None, "use_auto_auth_token needs an auto_auth.method to supply the token")
-    if any(one.variable for one in templates) and program is None:
+    if any(template.variable for template in templates) and program is None:
         blocks.refuse(None, "env_template needs an exec block, whose program gets the variables")
     if not (sinks or templates or program or proxy.listeners):
         blocks.refuse(None, "there is nothing to do: add a template, an auto_auth.sink, a listener, or an exec block")
@@ -183,25 +183,25 @@ def read(source: str) -> AgentSettings:
 def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
     method, sinks = None, list[Sink]()
     for block in top.blocks("auto_auth", most=1):
-        for one in block.blocks("method", most=1, config=True):
-            values = one.settings(_METHOD)
-            type_ = one.label or values.get("type", "")
+        for child in block.blocks("method", most=1, config=True):
+            values = child.settings(_METHOD)
+            type_ = child.label or values.get("type", "")
             if not type_:
-                one.refuse("type is missing")
+                child.refuse("type is missing")
             mount = values.get("mount", "").strip("/").removeprefix("auth/") or type_
-            method = Method(**{**values, "type": type_, "mount": mount}, config=one.config())
-            one.ends()
-        for one in block.blocks("sink", config=True):
-            values = one.settings({"type": ("type", text), "wrap_ttl": ("wrap_ttl_s", duration)})
-            if (one.label or values.pop("type", "")) != "file":
-                one.refuse('type must be "file"')
+            method = Method(**{**values, "type": type_, "mount": mount}, config=child.config())
+            child.ends()
+        for child in block.blocks("sink", config=True):
+            values = child.settings({"type": ("type", text), "wrap_ttl": ("wrap_ttl_s", duration)})
+            if (child.label or values.pop("type", "")) != "file":
+                child.refuse('type must be "file"')
             values.pop("type", None)
-            config = one.inner("config")
+            config = child.inner("config")
             inner = config.settings({"path": ("path", text), "mode": ("mode", mode)})
             config.ends()
-            one.ends()
+            child.ends()
             if "path" not in inner:
-                one.refuse("config.path is missing")
+                child.refuse("config.path is missing")
             else:
                 sinks.append(Sink(**inner, **values))
         block.ends()
@@ -209,30 +209,30 @@ def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
 
 
 def _templates(top: Block) -> list[Rendered]:
-    found: list[Rendered] = []
+    templates: list[Rendered] = []
     for block in top.blocks("template"):
         values = block.settings(_TEMPLATE)
-        for one in block.blocks("exec", most=1):
-            values |= one.settings({"command": ("command", strings), "timeout": ("command_s", duration)})
-            one.ends()
+        for exec_block in block.blocks("exec", most=1):
+            values |= exec_block.settings({"command": ("command", strings), "timeout": ("command_s", duration)})
+            exec_block.ends()
         if not values.get("destination"):
             block.refuse("destination is missing")
         _check_source(block, values)
         block.ends("wait")  # changes are always written immediately, one file at a time
-        found.append(Rendered(**values))
-    return found
+        templates.append(Rendered(**values))
+    return templates
 
 
 def _variables(top: Block) -> list[Rendered]:
-    found: list[Rendered] = []
+    templates: list[Rendered] = []
     for block in top.blocks("env_template"):
         values = block.settings(_VARIABLE)
         if not block.label or "=" in block.label or "\0" in block.label:
             block.refuse("the variable's name is missing")
         _check_source(block, values)
         block.ends()
-        found.append(Rendered(**values, variable=block.label))
-    return found
+        templates.append(Rendered(**values, variable=block.label))
+    return templates
 
 
 def _check_source(block: Block, values: Mapping[str, Any]) -> None:
@@ -274,9 +274,9 @@ def _retries(value: Any) -> int:
 def _client(top: Block) -> tuple[dict[str, Any], dict[str, Any]]:
     for block in top.blocks("vault", most=1):
         client, retries = block.settings(_CLIENT), dict[str, Any]()
-        for one in block.blocks("retry", most=1):
-            retries = one.settings({"num_retries": ("retries", _retries)})
-            one.ends()
+        for retry_block in block.blocks("retry", most=1):
+            retries = retry_block.settings({"num_retries": ("retries", _retries)})
+            retry_block.ends()
         block.ends()
         return {name: value for name, value in client.items() if value}, retries
     return {}, {}

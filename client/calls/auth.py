@@ -22,14 +22,14 @@ def userpass(username: str, password: str, mount: str) -> Call[LogicalResponse]:
 
 def approle(role_id: str, secret_id: str, mount: str) -> Call[LogicalResponse]:
     """Build an AppRole login. `secret_id` is empty if the role does not require one."""
-    given = {"role_id": text(role_id, name="role_id"), "secret_id": text(secret_id, name="secret_id")}
-    return _login(f"{mount.strip('/')}/login", {name: value for name, value in given.items() if value})
+    parameters = {"role_id": text(role_id, name="role_id"), "secret_id": text(secret_id, name="secret_id")}
+    return _login(f"{mount.strip('/')}/login", {name: value for name, value in parameters.items() if value})
 
 
 def jwt(token: str, role: str, mount: str) -> Call[LogicalResponse]:
     """Build a JWT login. An empty `role` selects the auth method's default role."""
-    given = {"role": text(role, name="role"), "jwt": text(token, name="jwt")}
-    return _login(f"{mount.strip('/')}/login", {name: value for name, value in given.items() if value})
+    parameters = {"role": text(role, name="role"), "jwt": text(token, name="jwt")}
+    return _login(f"{mount.strip('/')}/login", {name: value for name, value in parameters.items() if value})
 
 
 def _login(path: str, data: dict[str, Any]) -> Call[LogicalResponse]:
@@ -72,10 +72,10 @@ def second_factor(response: LogicalResponse, code: Code, keys: Mapping[str, str]
         prompt = method.get("name") or method["id"]
         if method["id"] in keys:
             prompt += f", after you add this key to your authenticator app: {keys[method['id']]}"
-        given = code(prompt) if callable(code) else code
-        if not given:
+        passcode = code(prompt) if callable(code) else code
+        if not passcode:
             raise PermissionDenied("this login requires MFA: supply a passcode.")
-        payload[method["id"]] = [text(given, name="code")]
+        payload[method["id"]] = [text(passcode, name="code")]
     data = {"mfa_request_id": requirement.get("mfa_request_id", ""), "mfa_payload": payload}
     return logical.write("sys/mfa/validate", data)
 

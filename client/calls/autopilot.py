@@ -61,7 +61,9 @@ def _duration(value: timedelta | None) -> Duration | None:
 
 
 def _state(response: pb.GetAutopilotStateResponse) -> AutopilotState:
-    return result(AutopilotState, response, servers=tuple(result(AutopilotServer, one) for one in response.servers))
+    return result(
+        AutopilotState, response, servers=tuple(result(AutopilotServer, server) for server in response.servers)
+    )
 
 
 def _configuration(response: Any) -> AutopilotConfiguration:

@@ -196,20 +196,20 @@ class App:
 
     def data(self, arguments: tuple[str, ...]) -> GivenData:
         """Parse data arguments, and warn about secrets that are visible on the command line."""
-        given = parse_data(arguments, read_input=InputReader().read)
-        if given.marked:
+        parsed = parse_data(arguments, read_input=InputReader().read)
+        if parsed.marked:
             self.caution(
-                f"the value of {', '.join(given.marked)} begins with a byte-order mark, which Notepad and"
+                f"the value of {', '.join(parsed.marked)} begins with a byte-order mark, which Notepad and"
                 " PowerShell add. The mark is stored with the value. To avoid that, save the file as UTF-8"
                 " without a BOM."
             )
-        if given.exposed:
-            keys = ", ".join(given.exposed)
+        if parsed.exposed:
+            keys = ", ".join(parsed.exposed)
             self.warn(
                 f"the value of {keys} is on the command line, where the shell history and other users can see"
-                f" it. Use {given.exposed[0]}=- to be prompted, or {given.exposed[0]}=@file."
+                f" it. Use {parsed.exposed[0]}=- to be prompted, or {parsed.exposed[0]}=@file."
             )
-        return given
+        return parsed
 
     def confirm(self, question: str, *, yes: bool) -> None:
         """Ask the user to confirm an irreversible action, unless `-yes` was given. Raises Declined.

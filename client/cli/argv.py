@@ -38,24 +38,24 @@ class Vocabulary:
     @classmethod
     def of_line(cls, command: click.Command, arguments: Sequence[str]) -> Vocabulary:
         """Collect the flags of only the commands that the line names, so that no others are imported."""
-        known = cls._with(_options(command))
+        vocabulary = cls._with(_options(command))
         remaining = iter(arguments)
         for argument in remaining:
             if argument == "--" or not isinstance(command, click.Group):
                 break
-            if (flag := _flag(argument, known)) is not None:
-                if known.takes_next(flag):
+            if (flag := _flag(argument, vocabulary)) is not None:
+                if vocabulary.takes_next(flag):
                     next(remaining, None)
                 continue
             subcommand = command.get_command(click.Context(command), argument)
             if subcommand is None:
                 break
             command, own = subcommand, cls._with(_options(subcommand))
-            known = cls(
-                (known.valued - own.switches.keys()) | own.valued,
-                {name: other for name, other in known.switches.items() if name not in own.valued} | own.switches,
+            vocabulary = cls(
+                (vocabulary.valued - own.switches.keys()) | own.valued,
+                {name: other for name, other in vocabulary.switches.items() if name not in own.valued} | own.switches,
             )
-        return known
+        return vocabulary
 
     def takes_next(self, flag: Sequence[str]) -> bool:
         """Return whether `flag`, as returned by `_flag`, takes the next argument as its value."""

@@ -42,9 +42,9 @@ def enable(app: App, type_: str, options: tuple[str, ...], path: str, descriptio
       holdfast audit enable file file_path=/var/log/holdfast/audit.log rotate_bytes=100MiB rotate_max_files=20
       holdfast audit enable -path=second file file_path=/mnt/audit/{node_id}.log sync=true
     """
-    given = named_values(options, "options as name=value", field="options")
+    device_options = named_values(options, "options as name=value", field="options")
     path = path.strip("/") or type_
-    app.write(f"sys/audit/{path}", {"type": type_, "description": description, "options": given})
+    app.write(f"sys/audit/{path}", {"type": type_, "description": description, "options": device_options})
     app.say(f"Enabled the {type_} audit device at {path}/ on every node.")
 
 

@@ -99,8 +99,8 @@ def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: st
       holdfast run -env=PGPASSWORD=secret/myapp/db#password -- psql -h db.example.com
       DB_PASSWORD='holdfast://secret/myapp/db#password' holdfast run -on-change=restart -- ./app
     """
-    wanted = [*_references(app.environment), *(Wanted("", path, "") for path in whole), *map(_single, single)]
-    if not wanted:
+    bindings = [*_references(app.environment), *(Wanted("", path, "") for path in whole), *map(_single, single)]
+    if not bindings:
         raise LocalError(
             "no secret was specified. Add -secret=PATH, -env=NAME=PATH#FIELD, or a variable whose value"
             f" begins with {SCHEME}.",
@@ -109,13 +109,13 @@ def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: st
     from holdfast.client.agent.secrets import Secrets
 
     with app.quiet_client() as client:
-        places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in wanted)}
+        places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in bindings)}
         news = threading.Event()
         secrets = Secrets(
             client, clock=elapsed_s, wall_clock=lambda: datetime.now(UTC).timestamp(), news=news.set,
             interval_s=INTERVAL_S, renew_at=RENEW_AT,
         )  # fmt: skip
-        read = partial(_read, secrets, places, wanted)
+        read = partial(_read, secrets, places, bindings)
         variables = read()
         if on_change == "ignore" and not secrets.leased:
             client.close()
@@ -141,15 +141,15 @@ def _single(text: str) -> Wanted:
     return Wanted(name, path, field)
 
 
-def _read(secrets: Secrets, places: Mapping[str, Place], wanted: Sequence[Wanted]) -> dict[str, str]:
+def _read(secrets: Secrets, places: Mapping[str, Place], bindings: Sequence[Wanted]) -> dict[str, str]:
     """Read the secrets and return the variables. An explicitly named variable overrides a field of the same name.
 
     Raises the error of a failed read, NotFound for a missing field, and LocalError for a field that cannot be a
     variable.
     """
     variables: dict[str, str] = {}
-    named = {binding.variable for binding in wanted if binding.field}
-    for binding in wanted:
+    named = {binding.variable for binding in bindings if binding.field}
+    for binding in bindings:
         place = places[binding.path]
         try:
             fields = secrets.fields(place.mount, place.name, versioned=place.versioned)

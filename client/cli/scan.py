@@ -49,23 +49,23 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
     from holdfast.client.scanning.scanner import by_name, findings
 
     files = Files(ignored=switches["ignored"], exclude=exclude)
-    found: dict[str, list[Finding]] = {}
+    by_file: dict[str, list[Finding]] = {}
     scanned = 0
     for root in paths:
         try:
             for path, text in files.texts(root):
                 scanned += 1
                 if in_file := findings(text, str(path)):
-                    found[str(path)] = in_file
+                    by_file[str(path)] = in_file
         except OSError as problem:
             raise NotFound(f"cannot read {root}: {problem.strerror}.") from None
     if switches["extract"]:
-        _extract({name: by_name(in_file) for name, in_file in found.items()})
+        _extract({name: by_name(in_file) for name, in_file in by_file.items()})
         return 0
-    proposals = {name: _proposal(name, to) for name in found}
+    proposals = {name: _proposal(name, to) for name in by_file}
     left_out = dict(files.left_out)
-    app.show(_as_json(found, proposals, scanned, left_out), lambda: _as_text(found, proposals, scanned, left_out))
-    return EXIT_FOUND if found else 0
+    app.show(_as_json(by_file, proposals, scanned, left_out), lambda: _as_text(by_file, proposals, scanned, left_out))
+    return EXIT_FOUND if by_file else 0
 
 
 def _extract(data: Mapping[str, Mapping[str, str]]) -> None:
@@ -91,7 +91,7 @@ def _proposal(file: str, to: str) -> str:
 
 
 def _as_json(
-    found: Mapping[str, list[Finding]], proposals: Mapping[str, str], scanned: int, left_out: Mapping[str, int]
+    by_file: Mapping[str, list[Finding]], proposals: Mapping[str, str], scanned: int, left_out: Mapping[str, int]
 ) -> dict[str, Any]:
     return {
         "findings": [
@@ -103,7 +103,7 @@ def _as_json(
                 "name": finding.name,
                 "value": finding.masked,
             }
-            for name, in_file in found.items()
+            for name, in_file in by_file.items()
             for finding in in_file
         ],
         "proposals": proposals,
@@ -113,11 +113,11 @@ def _as_json(
 
 
 def _as_text(
-    found: Mapping[str, list[Finding]], proposals: Mapping[str, str], scanned: int, left_out: Mapping[str, int]
+    by_file: Mapping[str, list[Finding]], proposals: Mapping[str, str], scanned: int, left_out: Mapping[str, int]
 ) -> str:
     rows = [
         (f"{name}:{finding.line}:{finding.column}", finding.kind, finding.name, finding.masked)
-        for name, in_file in found.items()
+        for name, in_file in by_file.items()
         for finding in in_file
     ]
     skipped = "".join(f", {count:,} {why}" for why, count in sorted(left_out.items()))

@@ -72,10 +72,10 @@ def _import_key(app: App, path: str, operation: str, key: str, data: tuple[str, 
     if not keys or "/" in name:
         raise LocalError("the path must name a key, such as transit/keys/orders.", field="path")
     secret = _read(str(app.data((f"key={key}",)).members["key"]))
-    given = app.data(data).members
+    parameters = app.data(data).members
     with app.client() as client:
         wrapped = _wrap_key(client, mount, secret)
-        client.logical.write(f"{mount}/keys/{name}/{operation}", {**given, "ciphertext": wrapped})
+        client.logical.write(f"{mount}/keys/{name}/{operation}", {**parameters, "ciphertext": wrapped})
     app.show({}, lambda: "Imported.")
 
 

@@ -25,9 +25,9 @@ def unwrap(app: App, named: str | None, field: str) -> None:
       holdfast unwrap hfs.WRAPPING
       holdfast unwrap -field=password - < token-file
     """
-    given = "" if named is None else checked_token(input_line() if named == "-" else named)
-    own = app.config(wrap_ttl_s=0).token
-    alone = not given or not own or given == own
-    with app.client(wrap_ttl_s=0, **({"token": given} if given and alone else {})) as client:
-        response = client.logical.write("sys/wrapping/unwrap", None if alone else {"token": given})
+    wrapping_token = "" if named is None else checked_token(input_line() if named == "-" else named)
+    current_token = app.config(wrap_ttl_s=0).token
+    alone = not wrapping_token or not current_token or wrapping_token == current_token
+    with app.client(wrap_ttl_s=0, **({"token": wrapping_token} if wrapping_token and alone else {})) as client:
+        response = client.logical.write("sys/wrapping/unwrap", None if alone else {"token": wrapping_token})
     show_answer(app, response, field)

@@ -46,23 +46,23 @@ class AwsSource:
         return Inventory(documents=[self._names.mount], items=items, left_out=left_out)
 
     def read(self, item: Item) -> Secret:
-        known = self._known[item.source]
+        description = self._known[item.source]
         with _translate_errors():
             versions = sorted(
-                self._versions(known["ARN"]), key=lambda entry: (CURRENT in _stages(entry), entry["CreatedDate"])
+                self._versions(description["ARN"]), key=lambda entry: (CURRENT in _stages(entry), entry["CreatedDate"])
             )
         stages = " ".join(f"{number}={stage}" for number, entry in enumerate(versions, 1) for stage in _stages(entry))
-        notes: dict[str, str | None] = {tag["Key"]: tag.get("Value") for tag in known.get("Tags") or ()}
-        if known.get("Description"):
-            notes[f"{NOTE}description"] = known["Description"]
+        notes: dict[str, str | None] = {tag["Key"]: tag.get("Value") for tag in description.get("Tags") or ()}
+        if description.get("Description"):
+            notes[f"{NOTE}description"] = description["Description"]
         notes[f"{NOTE}stages"] = stages
         return Secret(
             [
-                Version(number, partial(self._data, known["ARN"], entry["VersionId"]), _utc(entry["CreatedDate"]))
+                Version(number, partial(self._data, description["ARN"], entry["VersionId"]), _utc(entry["CreatedDate"]))
                 for number, entry in enumerate(versions, 1)
             ],
             settings(notes),
-            _utc(known.get("CreatedDate")),
+            _utc(description.get("CreatedDate")),
         )
 
     def _versions(self, arn: str) -> Iterator[Mapping[str, Any]]:
@@ -78,12 +78,12 @@ class AwsSource:
     def _data(self, arn: str, version: str) -> dict[str, Any] | None:
         with _translate_errors():
             try:
-                found = self._client.get_secret_value(SecretId=arn, VersionId=version)
+                value = self._client.get_secret_value(SecretId=arn, VersionId=version)
             except self._client.exceptions.ResourceNotFoundException:
                 return None  # removed since the listing, or never had a value
-        if "SecretBinary" in found:
-            return {f"{self._names.text_field}_base64": base64.b64encode(found["SecretBinary"]).decode()}
-        return self._names.data(found["SecretString"])
+        if "SecretBinary" in value:
+            return {f"{self._names.text_field}_base64": base64.b64encode(value["SecretBinary"]).decode()}
+        return self._names.data(value["SecretString"])
 
 
 def _stages(version: Mapping[str, Any]) -> list[str]:

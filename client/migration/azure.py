@@ -34,9 +34,9 @@ class AzureSource:
 
     def inventory(self) -> Inventory:
         with _translate_errors():
-            known = [entry for entry in self._client.list_properties_of_secrets() if self._names.has(entry.name)]
-        items, left_out = self._names.items([entry.name for entry in known if not entry.managed])
-        managed = sorted(entry.name for entry in known if entry.managed)
+            secrets = [entry for entry in self._client.list_properties_of_secrets() if self._names.has(entry.name)]
+        items, left_out = self._names.items([entry.name for entry in secrets if not entry.managed])
+        managed = sorted(entry.name for entry in secrets if entry.managed)
         left_out += [
             LeftOut(name, "this secret is managed by a Key Vault certificate: export the certificate instead")
             for name in managed

@@ -38,8 +38,8 @@ class Names:
     def mount(self) -> Document:
         """The mount to create if none serves the destination path."""
         path = self.to.strip("/")
-        made = {"type": "kv", "description": "", "options": {"version": "2"}}
-        return Document("mount", f"{path}/", f"sys/mounts/{path}", made, mount=f"{path}/")
+        mount_data = {"type": "kv", "description": "", "options": {"version": "2"}}
+        return Document("mount", f"{path}/", f"sys/mounts/{path}", mount_data, mount=f"{path}/")
 
     def items(self, names: Sequence[str]) -> tuple[list[Item], list[LeftOut]]:
         """Map names to target paths, and return the items and the names that collide.

@@ -66,15 +66,15 @@ class Target:
             if serving and (document.kind == "mount" or serving != document.mount):
                 return Outcome.SAME, ""
         try:
-            found = dict(self._client.logical.read(document.path).data or {})
+            stored = dict(self._client.logical.read(document.path).data or {})
             if document.also_read:
-                found |= self._client.logical.read(document.also_read).data or {}
+                stored |= self._client.logical.read(document.also_read).data or {}
         except NotFound:
             written = self._write_document(document)
             if document.mount:
                 self._find_mount(document.mount)
             return Outcome.COPIED, written
-        other = [name for name in document.compared if not _is_equivalent(found.get(name), document.data.get(name))]
+        other = [name for name in document.compared if not _is_equivalent(stored.get(name), document.data.get(name))]
         if not other:
             return Outcome.SAME, ""
         if not self._overwrite:
@@ -120,8 +120,8 @@ class Target:
         if data is None:
             raise NotFound("the source no longer has the secret's data")
         try:
-            found = self._client.logical.read(path).data
-            if digest(found) == digest(data):
+            stored = self._client.logical.read(path).data
+            if digest(stored) == digest(data):
                 return Outcome.SAME, ""
             outcome = Outcome.OVERWRITTEN if self._overwrite else Outcome.DIFFERS
         except NotFound:
@@ -157,13 +157,13 @@ class Target:
         """Return whether the target's versions are a prefix of the source's."""
         if not existing.current_version:
             return True
-        known = {version.number: version for version in secret.versions}
-        if existing.current_version not in known:
+        by_number = {version.number: version for version in secret.versions}
+        if existing.current_version not in by_number:
             return False
-        common = [version for version in existing.versions if version.version in known]
-        if self._trust_times and all(_alike_by_times(version, known[version.version]) for version in common):
+        common = [version for version in existing.versions if version.version in by_number]
+        if self._trust_times and all(_alike_by_times(version, by_number[version.version]) for version in common):
             return True
-        return self._same(mount, path, [(known[version.version], version.version) for version in common])
+        return self._same(mount, path, [(by_number[version.version], version.version) for version in common])
 
     def _same(self, mount: str, path: str, pairs: Sequence[tuple[Version, int]]) -> bool:
         """Return whether each source version matches the target version of the paired number; 0 is the current one."""

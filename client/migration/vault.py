@@ -48,34 +48,38 @@ class VaultSource:
         self._mounts: dict[str, _Mount] = {}
 
     def inventory(self) -> Inventory:
-        found = Inventory()
+        contents = Inventory()
         for namespace in [""] if self._selection.partial else ["", *self._namespaces("")]:
             if namespace:
                 path = namespace.rstrip("/")
-                found.documents.append(Document("namespace", path, f"sys/namespaces/{path}", {}))
+                contents.documents.append(Document("namespace", path, f"sys/namespaces/{path}", {}))
             for path, mount in sorted(self._mounted(namespace).items()):
                 if isinstance(mount, Mapping) and mount.get("type") not in _OWN:
-                    self._add_mount(namespace, path, mount, found)
+                    self._add_mount(namespace, path, mount, contents)
             if not self._selection.partial:
-                vault_access.read(self._api, namespace, found)
-        found.documents = [one for one in found.documents if not self._selection.excludes(one.name)]
-        return found
+                vault_access.read(self._api, namespace, contents)
+        contents.documents = [
+            document for document in contents.documents if not self._selection.excludes(document.name)
+        ]
+        return contents
 
-    def _add_mount(self, namespace: str, path: str, mount: Mapping[str, Any], found: Inventory) -> None:
+    def _add_mount(self, namespace: str, path: str, mount: Mapping[str, Any], contents: Inventory) -> None:
         """Add a mount's contents to the inventory."""
         whole, type_ = f"{namespace}{path}", mount.get("type")
         if type_ in ("kv", "generic"):
             if self._selection.touches(whole):
-                known = _Mount(whole, (mount.get("options") or {}).get("version") == "2")
-                self._mounts[whole] = known
-                below = list(self._items(known, found))
+                source_mount = _Mount(whole, (mount.get("options") or {}).get("version") == "2")
+                self._mounts[whole] = source_mount
+                below = list(self._items(source_mount, contents))
                 single = any(item.source == self._selection.path for item in below)
-                found.documents += self._mount(known, namespace, mount, single=single)
-                found.items += below
+                contents.documents += self._mount(source_mount, namespace, mount, single=single)
+                contents.items += below
         elif type_ == "transit" and not self._selection.partial:
-            vault_transit.read(self._api, namespace, path, mount.get("description") or "", found)
+            vault_transit.read(self._api, namespace, path, mount.get("description") or "", contents)
         elif self._selection.covers(whole):
-            found.left_out.append(LeftOut(whole, f"the engine {type_} is not copied: configure it again in the target"))
+            contents.left_out.append(
+                LeftOut(whole, f"the engine {type_} is not copied: configure it again in the target")
+            )
 
     def read(self, item: Item) -> Secret:
         mount = self._mounts[max((path for path in self._mounts if item.source.startswith(path)), key=len)]
@@ -135,13 +139,13 @@ class VaultSource:
                 values = {member: config[member] for member in members if member in config}
                 yield Document("settings", f"{mount.path}config", f"{whole}config", values, tuple(values), mount=whole)
 
-    def _items(self, mount: _Mount, found: Inventory) -> Iterator[Item]:
-        for name in self._names(mount, found):
+    def _items(self, mount: _Mount, contents: Inventory) -> Iterator[Item]:
+        for name in self._names(mount, contents):
             path = f"{mount.path}{name}"
             if self._selection.has(path):
                 yield Item(path, self._selection.target(path))
 
-    def _names(self, mount: _Mount, found: Inventory) -> Iterator[str]:
+    def _names(self, mount: _Mount, contents: Inventory) -> Iterator[str]:
         """Yield the candidate secrets, listing only selected paths, because the token may have access to no others."""
         base = f"{mount.path}metadata/" if mount.versioned else mount.path
         selected = "" if self._selection.covers(mount.path) else self._selection.path.removeprefix(mount.path)
@@ -151,7 +155,7 @@ class VaultSource:
         while folders:
             folder = folders.pop()
             listed: list[str] = []
-            with found.looking_into(f"{mount.path}{folder}"):
+            with contents.looking_into(f"{mount.path}{folder}"):
                 listed = self._api.names(f"{base}{folder}".rstrip("/"))
             for name in listed:
                 if not name.endswith("/"):

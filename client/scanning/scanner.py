@@ -71,15 +71,15 @@ def findings(text: str, file: str) -> list[Finding]:
         spots += command_lines(text)
         spots += random_strings(text)
     lines = [0, *(match.end() for match in re.finditer("\n", text))]
-    found = []
+    results = []
     for spot in _merge_overlaps(spots):
         line = bisect_right(lines, spot.start)
         begin = lines[line - 1]
         end = lines[line] if line < len(lines) else len(text)
         if not ALLOWED.search(text, begin, end):
             value = _unescaped(text, spot)
-            found.append(Finding(line, spot.start - begin + 1, spot.kind, spot.name, value))
-    return found
+            results.append(Finding(line, spot.start - begin + 1, spot.kind, spot.name, value))
+    return results
 
 
 def by_name(found: Sequence[Finding]) -> Mapping[str, str]:

@@ -54,7 +54,7 @@ class _CachedLease:
     """
 
     request: Request
-    answer: Answer
+    response: Answer
     at_s: float
     owner: str = field(repr=False)
     namespace: str
@@ -73,7 +73,7 @@ class _CachedLease:
 class CachedAnswer(NamedTuple):
     """A response and its age in the cache. `age_s` is None for a cache miss."""
 
-    answer: Answer
+    response: Answer
     age_s: float | None = None
 
 
@@ -109,10 +109,10 @@ class LeaseCache:
                 if (cached := self._lookup(key)) is not None:
                     return cached
         try:
-            answer = self._send(request)
-            if answer.status < 300:
-                self._consider(key, request, answer)
-            return CachedAnswer(answer)
+            response = self._send(request)
+            if response.status < 300:
+                self._consider(key, request, response)
+            return CachedAnswer(response)
         finally:
             if before is done:
                 with self._lock:
@@ -124,13 +124,13 @@ class LeaseCache:
     ) -> None:
         """Evict the entries of a token, an accessor, a lease or a request path prefix. `namespace` None means all."""
 
-        def matches(one: _CachedLease) -> bool:
-            if path and one.request.path.startswith(path):
-                return namespace is None or one.request.namespace == namespace
+        def matches(lease: _CachedLease) -> bool:
+            if path and lease.request.path.startswith(path):
+                return namespace is None or lease.request.namespace == namespace
             return bool(
-                (token and token in (one.token, one.owner))
-                or (accessor and one.accessor == accessor)
-                or (lease_id and one.lease_id == lease_id and namespace in (None, one.namespace))
+                (token and token in (lease.token, lease.owner))
+                or (accessor and lease.accessor == accessor)
+                or (lease_id and lease.lease_id == lease_id and namespace in (None, lease.namespace))
             )
 
         self._drop(matches)
@@ -142,13 +142,13 @@ class LeaseCache:
     def renew(self) -> None:
         """Renew the entries that are due, and evict those that cannot be renewed. A background thread calls this."""
         with self._lock:
-            due = [(key, one) for key, one in self._entries.items() if one.due_s <= self._clock()]
-        for key, one in due:
-            if self._closed.is_set() or self._renew_entry(one):
+            due = [(key, lease) for key, lease in self._entries.items() if lease.due_s <= self._clock()]
+        for key, lease in due:
+            if self._closed.is_set() or self._renew_entry(lease):
                 continue
             with self._lock:
                 self._entries.pop(key, None)
-            self.forget(token=one.token)
+            self.forget(token=lease.token)
 
     def close(self) -> None:
         """Stop renewing."""
@@ -159,26 +159,28 @@ class LeaseCache:
 
     def _lookup(self, key: bytes) -> CachedAnswer | None:
         entry, now = self._entries.get(key), self._clock()
-        return None if entry is None or now >= entry.ends_s else CachedAnswer(entry.answer, now - entry.at_s)
+        return None if entry is None or now >= entry.ends_s else CachedAnswer(entry.response, now - entry.at_s)
 
-    def _consider(self, key: bytes, request: Request, answer: Answer) -> None:
+    def _consider(self, key: bytes, request: Request, response: Answer) -> None:
         """Cache the response if it is cacheable, or evict what the request revoked."""
         if (match := _REVOCATION.fullmatch(request.path)) and request.method in ("POST", "PUT", "DELETE"):
             self._revoked(match, request)
             return
-        if not isinstance(answer.body, bytes) or not _CAN_BE_RENEWED.search(answer.body):
+        if not isinstance(response.body, bytes) or not _CAN_BE_RENEWED.search(response.body):
             return
         if _RENEWAL.fullmatch(request.path):
             return  # each renewal request must reach the cluster
-        body = _object(answer.body)
+        body = _object(response.body)
         auth, now = body.get("auth") or {}, self._clock()
         if body.get("lease_id") and body.get("renewable"):
             lease_id = str(body["lease_id"])
-            entry = _CachedLease(request, answer, now, request.token, _namespace(request, lease_id), lease_id=lease_id)
+            entry = _CachedLease(
+                request, response, now, request.token, _namespace(request, lease_id), lease_id=lease_id
+            )
             entry.duration_s = float(body.get("lease_duration") or 0)
         elif auth.get("client_token") and auth.get("renewable"):
             entry = _CachedLease(
-                request, answer, now, "" if auth.get("orphan") else request.token, _namespace(request, "auth/")
+                request, response, now, "" if auth.get("orphan") else request.token, _namespace(request, "auth/")
             )
             entry.token, entry.accessor = str(auth["client_token"]), str(auth.get("accessor", ""))
             entry.duration_s = float(auth.get("lease_duration") or 0)
@@ -197,14 +199,14 @@ class LeaseCache:
         self._wakeup.set()
 
     def _knows(self, token: str) -> bool:
-        return bool(token) and (token == self._own() or any(one.token == token for one in self._entries.values()))
+        return bool(token) and (token == self._own() or any(lease.token == token for lease in self._entries.values()))
 
     def _drop(self, matches: Callable[[_CachedLease], bool]) -> None:
         """Evict the matching entries and, recursively, the entries that they own."""
         with self._lock:
-            while gone := [key for key, one in self._entries.items() if matches(one)]:
+            while gone := [key for key, lease in self._entries.items() if matches(lease)]:
                 tokens = {self._entries.pop(key).token for key in gone} - {""}
-                matches = lambda one, tokens=tokens: one.owner in tokens  # type: ignore[misc]  # noqa: E731
+                matches = lambda lease, tokens=tokens: lease.owner in tokens  # type: ignore[misc]  # noqa: E731
 
     def _revoked(self, match: re.Match[str], request: Request) -> None:
         """Evict the tokens or leases that a proxied request revoked."""
@@ -217,9 +219,9 @@ class LeaseCache:
         elif ending == "revoke-orphan":
             ended = str(body.get("token", ""))
             with self._lock:
-                for one in self._entries.values():
-                    if one.token and one.owner == ended:
-                        one.owner = ""  # child tokens become orphans
+                for lease in self._entries.values():
+                    if lease.token and lease.owner == ended:
+                        lease.owner = ""  # child tokens become orphans
             self.forget(token=ended)
         elif ending:
             self.forget(token=str(body.get("token", "")))
@@ -227,7 +229,9 @@ class LeaseCache:
             self.forget(lease_id=match["which"] or str(body.get("lease_id", "")), namespace=namespace)
         elif prefix := match["which"] or str(body.get("prefix", "")):
             self._drop(
-                lambda one: one.namespace == namespace and bool(one.lease_id) and one.lease_id.startswith(prefix)
+                lambda lease: (
+                    lease.namespace == namespace and bool(lease.lease_id) and lease.lease_id.startswith(prefix)
+                )
             )
 
     # --- renewal
@@ -237,31 +241,31 @@ class LeaseCache:
             self._wakeup.clear()
             self.renew()
             with self._lock:
-                next_s = min((one.due_s for one in self._entries.values()), default=self._clock() + WAIT_S)
+                next_s = min((lease.due_s for lease in self._entries.values()), default=self._clock() + WAIT_S)
             self._wakeup.wait(max(0.0, min(next_s - self._clock(), WAIT_S)))
 
-    def _renew_entry(self, one: _CachedLease) -> bool:
+    def _renew_entry(self, lease: _CachedLease) -> bool:
         """Renew an entry. Return False if it cannot be renewed for at least half its original TTL."""
-        path, data, token = "sys/leases/renew", {"lease_id": one.lease_id}, one.request.token
-        if one.token:
-            path, data, token = "auth/token/renew-self", {}, one.token
-        headers = (("Content-Type", "application/json"), ("X-Vault-Namespace", one.namespace))
+        path, data, token = "sys/leases/renew", {"lease_id": lease.lease_id}, lease.request.token
+        if lease.token:
+            path, data, token = "auth/token/renew-self", {}, lease.token
+        headers = (("Content-Type", "application/json"), ("X-Vault-Namespace", lease.namespace))
         renewal = Request(
-            "PUT", f"/v1/{path}", headers, json.dumps({**data, "increment": int(one.duration_s)}).encode(), token
+            "PUT", f"/v1/{path}", headers, json.dumps({**data, "increment": int(lease.duration_s)}).encode(), token
         )
         try:
-            answer = self._send(renewal)
+            response = self._send(renewal)
         except Unreachable:
-            answer = Answer(503)
+            response = Answer(503)
         now = self._clock()
-        if (answer.status >= 500 or answer.status == 429) and now + RETRY_S < one.ends_s:
-            one.due_s = now + RETRY_S  # still valid: retry when the cluster is back
+        if (response.status >= 500 or response.status == 429) and now + RETRY_S < lease.ends_s:
+            lease.due_s = now + RETRY_S  # still valid: retry when the cluster is back
             return True
-        body = _object(answer.body) if answer.status == 200 else {}
+        body = _object(response.body) if response.status == 200 else {}
         duration_s = float((body.get("auth") or body).get("lease_duration", 0))
-        if duration_s < one.duration_s / 2:
+        if duration_s < lease.duration_s / 2:
             return False  # expired, or near its maximum TTL
-        one.last(now, duration_s)
+        lease.last(now, duration_s)
         return True
 
 
@@ -282,7 +286,7 @@ def _namespace(request: Request, inner: str) -> str:
 
 def _object(body: object) -> Mapping[str, Any]:
     try:
-        found = json.loads(body) if isinstance(body, bytes) else None
+        parsed = json.loads(body) if isinstance(body, bytes) else None
     except (ValueError, RecursionError):
-        found = None
-    return found if isinstance(found, dict) else {}
+        parsed = None
+    return parsed if isinstance(parsed, dict) else {}

@@ -30,8 +30,8 @@ class Metrics:
             {"Name": f"vault.agent.{name}", "Count": count, "Sum": count, "Labels": {}} for name, count in self._now()
         ]
         gauge = {"Name": "vault.agent.authenticated", "Value": int(authenticated), "Labels": {}}
-        shown = {"Timestamp": f"{now:%Y-%m-%d %H:%M:%S} +0000 UTC", "Gauges": [gauge], "Points": []}
-        return json.dumps({**shown, "Counters": counters, "Samples": []}).encode()
+        body = {"Timestamp": f"{now:%Y-%m-%d %H:%M:%S} +0000 UTC", "Gauges": [gauge], "Points": []}
+        return json.dumps({**body, "Counters": counters, "Samples": []}).encode()
 
     def as_text(self, *, authenticated: bool) -> bytes:
         """Return the metrics in the Prometheus text format."""

@@ -100,57 +100,62 @@ class Proxy:
         if not self._namespace:
             return request
         namespace = f"{self._namespace}/{request.namespace}".rstrip("/")
-        others = tuple(one for one in request.headers if one[0].lower() != "x-vault-namespace")
+        others = tuple(pair for pair in request.headers if pair[0].lower() != "x-vault-namespace")
         return replace(request, headers=(*others, ("X-Vault-Namespace", namespace)))
 
     def _with_token(self, request: Request) -> Request:
         lends = self._settings.lends
         brings = request.token or header(request.headers, "authorization").lower().startswith("bearer ")
         if lends is Lends.ALWAYS:
-            others = tuple(one for one in request.headers if one[0].lower() != "authorization")
+            others = tuple(pair for pair in request.headers if pair[0].lower() != "authorization")
             return replace(request, headers=others, token=self._own())
         return replace(request, token=self._own()) if lends is Lends.MISSING and not brings else request
 
     def _forward(self, request: Request) -> Answer:
         try:
-            given = CachedAnswer(self._nodes.send(request)) if self._cache is None else self._cache.ask(request)
+            result = CachedAnswer(self._nodes.send(request)) if self._cache is None else self._cache.ask(request)
         except Unreachable:
             self.metrics.count("proxy.error")
             raise
-        answer = given.answer
-        if answer.status >= 400:
+        response = result.response
+        if response.status >= 400:
             self.metrics.count("proxy.client_error")
-            if answer.status == 403 and request.token and request.token == self._own() and _is_invalid_token(answer):
+            if (
+                response.status == 403
+                and request.token
+                and request.token == self._own()
+                and _is_invalid_token(response)
+            ):
                 self._ended()
-            return answer
+            return response
         self.metrics.count("proxy.success")
-        answer = self._redact_agent_token(request, answer)
-        if given.age_s is None:
+        response = self._redact_agent_token(request, response)
+        if result.age_s is None:
             self.metrics.count("cache.miss")
-            return answer.with_headers(("X-Cache", "MISS"))
+            return response.with_headers(("X-Cache", "MISS"))
         self.metrics.count("cache.hit")
-        return answer.with_headers(("X-Cache", "HIT"), ("Age", f"{given.age_s:.0f}"))
+        return response.with_headers(("X-Cache", "HIT"), ("Age", f"{result.age_s:.0f}"))
 
-    def _redact_agent_token(self, request: Request, answer: Answer) -> Answer:
+    def _redact_agent_token(self, request: Request, response: Answer) -> Answer:
         """Remove the agent's token and accessor from a lookup or renewal response. Clients must not see them."""
         if (
             request.path not in _LOOKUPS
-            or answer.status != 200
-            or not isinstance(answer.body, bytes)
+            or response.status != 200
+            or not isinstance(response.body, bytes)
             or not self._own()
         ):
-            return answer
+            return response
         about = (
             request.token if request.path.endswith("-self") else (_object(request.body).get("token") or request.token)
         )
-        found = _object(answer.body)
-        if about != self._own() or not found:
-            return answer
-        if isinstance(data := found.get("data"), dict):
-            found["data"] = {key: value for key, value in data.items() if key not in ("id", "accessor")}
-        if isinstance(auth := found.get("auth"), dict):
-            found["auth"] = {**auth, "client_token": "", "accessor": ""}
-        return replace(answer, body=json.dumps(found).encode() + b"\n")
+        body = _object(response.body)
+        if about != self._own() or not body:
+            return response
+        if isinstance(data := body.get("data"), dict):
+            body["data"] = {key: value for key, value in data.items() if key not in ("id", "accessor")}
+        if isinstance(auth := body.get("auth"), dict):
+            body["auth"] = {**auth, "client_token": "", "accessor": ""}
+        return replace(response, body=json.dumps(body).encode() + b"\n")
 
     # --- the agent's own endpoints
 
@@ -171,8 +176,8 @@ class Proxy:
         """`{"type": "all" | "request_path" | "token" | "token_accessor" | "lease", "value": ..., "namespace": ...}`"""
         if self._cache is None or request.method not in ("POST", "PUT"):
             return Answer(200)
-        asked = _object(request.body)  # an invalid body yields no type
-        kind, value = str(asked.get("type", "")), str(asked.get("value", ""))
+        body = _object(request.body)  # an invalid body yields no type
+        kind, value = str(body.get("type", "")), str(body.get("value", ""))
         if kind == "all":
             self._cache.forget_all()
         elif kind not in _CLEARED:
@@ -180,7 +185,7 @@ class Proxy:
         elif not value:
             return refusal(500, f"value is required: the {kind} whose cache entries to evict")
         elif kind == "request_path":
-            self._cache.forget(path=value, namespace=str(asked.get("namespace", "")).strip("/").removesuffix("root"))
+            self._cache.forget(path=value, namespace=str(body.get("namespace", "")).strip("/").removesuffix("root"))
         else:
             self._cache.forget(**{_CLEARED[kind]: value})
         return Answer(200)
@@ -207,14 +212,14 @@ def _is_open(at: Listening) -> bool:
     return not (at.path or at.metrics_only or verifies or is_loopback(at.host))
 
 
-def _is_invalid_token(answer: Answer) -> bool:
+def _is_invalid_token(response: Answer) -> bool:
     """Return whether the response contains Vault's "invalid token" error."""
-    return isinstance(answer.body, bytes) and b"invalid token" in answer.body
+    return isinstance(response.body, bytes) and b"invalid token" in response.body
 
 
 def _object(body: bytes) -> dict[str, Any]:
     try:
-        found = json.loads(body or b"{}")
+        parsed = json.loads(body or b"{}")
     except (ValueError, RecursionError):
-        found = None
-    return found if isinstance(found, dict) else {}
+        parsed = None
+    return parsed if isinstance(parsed, dict) else {}

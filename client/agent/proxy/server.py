@@ -128,9 +128,9 @@ class _Server(socketserver.ThreadingMixIn, socketserver.TCPServer):
 
 class _TcpServer(_Server):
     def __init__(self, listener: Listener, serves: Serves) -> None:
-        found = socket.getaddrinfo(listener.at.host, listener.at.port, type=socket.SOCK_STREAM)
+        addresses = socket.getaddrinfo(listener.at.host, listener.at.port, type=socket.SOCK_STREAM)
         self._address: Any
-        self.address_family, _, _, _, self._address = min(found)  # prefer IPv4, as Vault Agent does
+        self.address_family, _, _, _, self._address = min(addresses)  # prefer IPv4, as Vault Agent does
         super().__init__(listener, serves)
 
     def _bind_address(self) -> Any:
@@ -184,12 +184,12 @@ class _Handler(BaseHTTPRequestHandler):
         """Handle one request."""
         self.connection.settimeout(STALL_S)
         try:
-            answer = self.server.serves(self._parse_request(), self.server.listener.at)
+            response = self.server.serves(self._parse_request(), self.server.listener.at)
         except _BadRequest as problem:
-            answer, self.close_connection = refusal(problem.status, str(problem)), True
+            response, self.close_connection = refusal(problem.status, str(problem)), True
         except Unreachable as problem:
-            answer = refusal(500, str(problem))
-        self._send(answer)
+            response = refusal(500, str(problem))
+        self._send(response)
 
     def __getattr__(self, name: str) -> Any:
         """Dispatch the `do_METHOD` lookups of the base class to `serve`."""
@@ -231,21 +231,21 @@ class _Handler(BaseHTTPRequestHandler):
             raise _BadRequest(
                 413, f"the agent forwards at most {BODY_BYTES_MAX} bytes: send this request directly to a node"
             )
-        found = self.rfile.read(count)
-        if len(found) < count:
+        data = self.rfile.read(count)
+        if len(data) < count:
             raise _BadRequest(400, "the request body is truncated")
-        return found
+        return data
 
-    def _send(self, answer: Answer) -> None:
-        self.send_response_only(answer.status)
-        for name, value in answer.headers:
+    def _send(self, response: Answer) -> None:
+        self.send_response_only(response.status)
+        for name, value in response.headers:
             self.send_header(name, value)
-        silent = self.command == "HEAD" or answer.status in (204, 304)
-        chunked = not isinstance(answer.body, bytes) and self.request_version != "HTTP/1.0"
+        silent = self.command == "HEAD" or response.status in (204, 304)
+        chunked = not isinstance(response.body, bytes) and self.request_version != "HTTP/1.0"
         if chunked:
             self.send_header("Transfer-Encoding", "chunked")
-        elif isinstance(answer.body, bytes) and not silent:
-            self.send_header("Content-Length", str(len(answer.body)))
+        elif isinstance(response.body, bytes) and not silent:
+            self.send_header("Content-Length", str(len(response.body)))
         else:
             self.close_connection = self.close_connection or not silent
         if self.close_connection:
@@ -253,11 +253,11 @@ class _Handler(BaseHTTPRequestHandler):
         self.end_headers()
         if silent:
             return
-        if isinstance(answer.body, bytes):
-            self.wfile.write(answer.body)
+        if isinstance(response.body, bytes):
+            self.wfile.write(response.body)
             return
         try:
-            for piece in answer.body:
+            for piece in response.body:
                 self.wfile.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
             if chunked:
                 self.wfile.write(b"0\r\n\r\n")

@@ -120,7 +120,7 @@ def proxying(top: Block) -> Proxying:
             {"use_auto_auth_token": ("lends", lends), "prepend_configured_namespace": ("prepends", boolean)}
         )
         block.ends(*_CONSISTENCY_SETTINGS)
-    listeners = [found for block in top.blocks("listener") if (found := _listener(block)) is not None]
+    listeners = [listener for block in top.blocks("listener") if (listener := _listener(block)) is not None]
     return Proxying(listeners, **values)
 
 
@@ -131,9 +131,9 @@ _CONSISTENCY_SETTINGS = ("enforce_consistency", "when_inconsistent")
 def _listener(block: Block) -> Listening | None:
     values = block.settings(_LISTENER)
     more = {"metrics_only": values.get("role") == "metrics_only", "needs_header": values.get("needs_header", False)}
-    for one in block.blocks("agent_api", most=1):
-        more |= one.settings({"enable_quit": ("quits", boolean)})
-        one.ends()
+    for api_block in block.blocks("agent_api", most=1):
+        more |= api_block.settings({"enable_quit": ("quits", boolean)})
+        api_block.ends()
     block.ends("tls_disable_client_certs")  # client certificates are requested only if they are verified
     if values.get("role", "default") not in ("default", "metrics_only"):
         block.refuse('role must be "default" or "metrics_only"')
@@ -163,21 +163,21 @@ def _listener(block: Block) -> Listening | None:
 
 
 def _tls(block: Block, values: Mapping[str, Any]) -> ServerTls | None:
-    found = {name: values[name] for name in _TLS if values.get(name)}
-    if values.get("plain") or not found.keys() & {"cert_file", "key_file"}:
+    tls_values = {name: values[name] for name in _TLS if values.get(name)}
+    if values.get("plain") or not tls_values.keys() & {"cert_file", "key_file"}:
         return None
-    if not found.keys() >= {"cert_file", "key_file"}:
+    if not tls_values.keys() >= {"cert_file", "key_file"}:
         block.refuse("tls_cert_file and tls_key_file must be set together")
         return None
-    if values.get("verifies") and "client_ca_file" not in found:
+    if values.get("verifies") and "client_ca_file" not in tls_values:
         block.refuse("tls_require_and_verify_client_cert needs tls_client_ca_file")
     if not values.get("verifies"):
-        found.pop("client_ca_file", None)
+        tls_values.pop("client_ca_file", None)
     for name in ("minimum", "maximum"):
-        if found.get(name, "tls13") not in _VERSIONS:
+        if tls_values.get(name, "tls13") not in _VERSIONS:
             block.refuse('tls_min_version and tls_max_version must be "tls12" or "tls13"')
             return None
-    return ServerTls(**found)
+    return ServerTls(**tls_values)
 
 
 def is_loopback(host: str) -> bool:

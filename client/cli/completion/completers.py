@@ -60,8 +60,8 @@ def _guarded_completer(find: Callable[[Client, str], Iterable[str]]) -> Complete
 
 
 def _mounts(client: Client, kind: str) -> Mapping[str, Mapping[str, Any]]:
-    found: Mapping[str, Mapping[str, Any]] = (client.logical.read(_MOUNTS_PATH).data or {})[kind]
-    return found
+    table: Mapping[str, Mapping[str, Any]] = (client.logical.read(_MOUNTS_PATH).data or {})[kind]
+    return table
 
 
 def _keys(client: Client, path: str) -> list[str]:
@@ -124,10 +124,10 @@ def _kv_paths(client: Client, context: click.Context, typed: str) -> Iterable[st
         if path.startswith(base):
             below = path.removeprefix(base)
             if _versioned(mount):
-                found = _secrets_below(client, base, below)
+                names = _secrets_below(client, base, below)
             else:
-                found = (_directory(below) + key for key in _keys(client, _directory(path)))
-            return ((base + name).removeprefix(f"{named}/" if named else "") for name in found)
+                names = (_directory(below) + key for key in _keys(client, _directory(path)))
+            return ((base + name).removeprefix(f"{named}/" if named else "") for name in names)
     return _kv_mounts(client, context, typed) if _lookup_mount(client) else ()
 
 

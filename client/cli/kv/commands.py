@@ -318,7 +318,7 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
 
 def _merge_versions(versions: tuple[list[int], ...]) -> list[int]:
     """Merge the values of all -versions flags, without duplicates."""
-    return list(dict.fromkeys(number for given in versions for number in given))
+    return list(dict.fromkeys(number for group in versions for number in group))
 
 
 def _require_versions(versions: tuple[list[int], ...]) -> list[int]:

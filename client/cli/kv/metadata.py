@@ -48,8 +48,8 @@ def get(app: App, path: str, mount: str, field: str) -> None:
     """
     with app.client() as client:
         place = locate_versioned(app, client, mount, path)
-        known = client.kv.get_metadata(place.name, mount=place.mount)
-    facts = _facts(known)
+        stored = client.kv.get_metadata(place.name, mount=place.mount)
+    facts = _facts(stored)
     if field:
         app.show_field(facts, field)
     else:
@@ -158,8 +158,8 @@ def _read_and_write(
     try:
         if custom := changes.get("custom_metadata"):
             with app.preparing(client) as reading:
-                known = reading.kv.get_metadata(place.name, mount=place.mount).custom_metadata
-            custom = {name: value for name, value in {**known, **custom}.items() if value is not None}
+                stored = reading.kv.get_metadata(place.name, mount=place.mount).custom_metadata
+            custom = {name: value for name, value in {**stored, **custom}.items() if value is not None}
         client.kv.put_metadata(place.name, custom_metadata=custom, mount=place.mount, **settings)
     except PermissionDenied:
         raise denial from None
@@ -197,23 +197,23 @@ def delete(app: App, path: str, mount: str, yes: bool) -> None:  # noqa: FBT001
     app.say("Deleted the secret and all its versions.")
 
 
-def _facts(known: KvMetadata) -> dict[str, Any]:
+def _facts(stored: KvMetadata) -> dict[str, Any]:
     return {
-        "cas_required": known.cas_required,
-        "created_time": timestamp(known.created_time),
-        "current_version": known.current_version,
-        "custom_metadata": dict(known.custom_metadata) or None,
-        "delete_version_after": format_duration(known.delete_version_after),
-        "max_versions": known.max_versions,
-        "oldest_version": known.oldest_version,
-        "updated_time": timestamp(known.updated_time),
+        "cas_required": stored.cas_required,
+        "created_time": timestamp(stored.created_time),
+        "current_version": stored.current_version,
+        "custom_metadata": dict(stored.custom_metadata) or None,
+        "delete_version_after": format_duration(stored.delete_version_after),
+        "max_versions": stored.max_versions,
+        "oldest_version": stored.oldest_version,
+        "updated_time": timestamp(stored.updated_time),
         "versions": {
             str(version.version): {
                 "created_time": timestamp(version.created_time),
                 "deletion_time": timestamp(version.deletion_time) or "",
                 "destroyed": version.destroyed,
             }
-            for version in known.versions
+            for version in stored.versions
         },
     }
 

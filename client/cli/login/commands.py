@@ -137,38 +137,38 @@ def _prompt_passcode(method: str) -> str:
 
 
 def _by_password(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
-    given = _parse_parameters(app, arguments, ("username", "password"))
-    username = given.get("username") or _prompt(app, "User name")
-    password = given.get("password") or hidden("Password (will be hidden): ")
+    parameters = _parse_parameters(app, arguments, ("username", "password"))
+    username = parameters.get("username") or _prompt(app, "User name")
+    password = parameters.get("password") or hidden("Password (will be hidden): ")
     with app.client(token="", wrap_ttl_s=0) as client:
         return client.login_userpass(username, password, mount=path, code=_prompt_passcode)
 
 
 def _by_approle(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
-    given = _parse_parameters(app, arguments, ("role_id", "secret_id"))
-    role_id = given.get("role_id") or _prompt(app, "Role ID")
+    parameters = _parse_parameters(app, arguments, ("role_id", "secret_id"))
+    role_id = parameters.get("role_id") or _prompt(app, "Role ID")
     # A role may not require a secret ID: an empty secret_id= skips the prompt.
-    secret_id = given["secret_id"] if "secret_id" in given else hidden("Secret ID (will be hidden): ")
+    secret_id = parameters["secret_id"] if "secret_id" in parameters else hidden("Secret ID (will be hidden): ")
     with app.client(token="", wrap_ttl_s=0) as client:
         return client.login_approle(role_id, secret_id, mount=path, code=_prompt_passcode)
 
 
 def _by_jwt(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
-    given = _parse_parameters(app, arguments, ("role", "jwt"))
-    token = given.get("jwt") or hidden("JWT (will be hidden): ")
+    parameters = _parse_parameters(app, arguments, ("role", "jwt"))
+    token = parameters.get("jwt") or hidden("JWT (will be hidden): ")
     with app.client(token="", wrap_ttl_s=0) as client:
-        return client.login_jwt(token, given.get("role", ""), mount=path, code=_prompt_passcode)
+        return client.login_jwt(token, parameters.get("role", ""), mount=path, code=_prompt_passcode)
 
 
 def _by_certificate(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
-    given = _parse_parameters(app, arguments, ("name",))
+    parameters = _parse_parameters(app, arguments, ("name",))
     if not app.config().client_cert_file:
         raise LocalError(
             "the cert method requires a client certificate. Set -client-cert and -client-key, or"
             " HOLDFAST_CLIENT_CERT and HOLDFAST_CLIENT_KEY.",
             field="client_cert_file",
         )
-    return _send_login(app, path, given)
+    return _send_login(app, path, parameters)
 
 
 def _by_aws(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
@@ -178,8 +178,8 @@ def _by_aws(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
 
 
 def _by_github(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
-    given = _parse_parameters(app, arguments, ("token",))
-    token = given.get("token") or app.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
+    parameters = _parse_parameters(app, arguments, ("token",))
+    token = parameters.get("token") or app.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
     return _send_login(app, path, {"token": token or hidden("GitHub personal access token (will be hidden): ")})
 
 
@@ -226,10 +226,10 @@ _LOGIN_BY_METHOD = {
 
 
 def _parse_parameters(app: App, arguments: tuple[str, ...], known: tuple[str, ...]) -> dict[str, str]:
-    given = app.data(arguments).members
-    if not given.keys() <= set(known) or not all(isinstance(value, str) for value in given.values()):
+    parameters = app.data(arguments).members
+    if not parameters.keys() <= set(known) or not all(isinstance(value, str) for value in parameters.values()):
         raise LocalError(f"this auth method accepts only {', '.join(known)}, as NAME=VALUE.", field="data")
-    return {name: value.rstrip("\n") for name, value in given.items()}
+    return {name: value.rstrip("\n") for name, value in parameters.items()}
 
 
 def _prompt(app: App, what: str) -> str:

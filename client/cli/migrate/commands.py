@@ -59,8 +59,8 @@ def _options(command: Callable[..., Any]) -> Callable[..., Any]:
 
     @functools.wraps(command)
     def gathered(*args: Any, **given: Any) -> Any:
-        how = MigrateOptions(**{one.name: given.pop(one.name) for one in fields(MigrateOptions)})
-        return command(*args, how=how, **given)
+        options = MigrateOptions(**{flag.name: given.pop(flag.name) for flag in fields(MigrateOptions)})
+        return command(*args, options=options, **given)
 
     for option in reversed(
         (
@@ -106,7 +106,7 @@ _text_field = click.option(
 @click.option("--source", default="", metavar="URL", help="URL of the source Vault.  [default: VAULT_ADDR]")
 @_options
 @pass_app
-def vault(app: App, source: str, how: MigrateOptions) -> int:
+def vault(app: App, source: str, options: MigrateOptions) -> int:
     """Copy from HashiCorp Vault or OpenBao.
 
     VAULT_ADDR, VAULT_TOKEN (or `vault login`), VAULT_NAMESPACE, VAULT_CACERT, VAULT_CLIENT_CERT, VAULT_CLIENT_KEY and
@@ -130,7 +130,10 @@ def vault(app: App, source: str, how: MigrateOptions) -> int:
     line = ProgressLine()
     with vault_api(app, source, line.say) as api:
         return _run(
-            replace(app, environment=own), VaultSource(api, Selection(how.path, how.to, how.exclude)), how, line
+            replace(app, environment=own),
+            VaultSource(api, Selection(options.path, options.to, options.exclude)),
+            options,
+            line,
         )
 
 
@@ -143,7 +146,7 @@ def vault(app: App, source: str, how: MigrateOptions) -> int:
 @_text_field
 @_options
 @pass_app
-def aws(app: App, source: str, region: str, profile: str, text_field: str, how: MigrateOptions) -> int:
+def aws(app: App, source: str, region: str, profile: str, text_field: str, options: MigrateOptions) -> int:
     """Copy from AWS Secrets Manager.
 
     Credentials are found as the AWS CLI finds them. A secret that is a JSON object keeps its keys. Any other string is
@@ -158,7 +161,7 @@ def aws(app: App, source: str, region: str, profile: str, text_field: str, how: 
     from holdfast.client.cli.migrate.sources import aws_client
     from holdfast.client.migration.aws import AwsSource
 
-    return _run(app, AwsSource(aws_client(source, region, profile), _names(how, text_field)), how)
+    return _run(app, AwsSource(aws_client(source, region, profile), _names(options, text_field)), options)
 
 
 @migrate.command(cls=Command, context_settings=SETTINGS)
@@ -166,7 +169,7 @@ def aws(app: App, source: str, region: str, profile: str, text_field: str, how: 
 @_text_field
 @_options
 @pass_app
-def azure(app: App, source: str, text_field: str, how: MigrateOptions) -> int:
+def azure(app: App, source: str, text_field: str, options: MigrateOptions) -> int:
     """Copy secrets from Azure Key Vault.
 
     Credentials come from `az login`, a managed identity, or AZURE_CLIENT_ID, AZURE_TENANT_ID and AZURE_CLIENT_SECRET. A
@@ -183,16 +186,16 @@ def azure(app: App, source: str, text_field: str, how: MigrateOptions) -> int:
     with azure_client(source) as client:
         from holdfast.client.migration.azure import AzureSource
 
-        return _run(app, AzureSource(client, _names(how, text_field)), how)
+        return _run(app, AzureSource(client, _names(options, text_field)), options)
 
 
-def _names(how: MigrateOptions, text_field: str) -> Names:
+def _names(options: MigrateOptions, text_field: str) -> Names:
     from holdfast.client.migration.cloud import Names
 
-    return Names(how.path, how.to or "secret", how.exclude, text_field)
+    return Names(options.path, options.to or "secret", options.exclude, text_field)
 
 
-def _run(app: App, source: Source, how: MigrateOptions, line: ProgressLine | None = None) -> int:
+def _run(app: App, source: Source, options: MigrateOptions, line: ProgressLine | None = None) -> int:
     from holdfast.client.cli.migrate.output import ProgressLine, as_json, as_text
     from holdfast.client.migration.run import migrate as carry_out
     from holdfast.client.migration.target import Target
@@ -200,9 +203,11 @@ def _run(app: App, source: Source, how: MigrateOptions, line: ProgressLine | Non
     line = line or ProgressLine()
     timeout: Mapping[str, Any] = {} if app.settings.get("timeout_s") else {"timeout_s": TIMEOUT_S}
     with app.quiet_client(**timeout) as client:
-        target = Target(client, write=not how.dry_run, overwrite=how.overwrite, trust_times=how.resume)
+        target = Target(client, write=not options.dry_run, overwrite=options.overwrite, trust_times=options.resume)
         try:
-            report = carry_out(source, target, concurrency=how.concurrency, write=not how.dry_run, progress=line.show)
+            report = carry_out(
+                source, target, concurrency=options.concurrency, write=not options.dry_run, progress=line.show
+            )
         finally:
             line.end()
     app.show(as_json(report), lambda: as_text(report))

@@ -109,8 +109,8 @@ def drill(
         )
     arguments = ["--format", app.format.value]
     if incident:
-        given = {"nodes": nodes, "shares": key_shares, "threshold": key_threshold}
-        shape = _shape(app, config, {name: value for name, value in given.items() if value is not None})
+        flags = {"nodes": nodes, "shares": key_shares, "threshold": key_threshold}
+        shape = _shape(app, config, {name: value for name, value in flags.items() if value is not None})
         arguments += [f"--{name}={value}" for name, value in shape.items()]
         arguments += [*(["--rehearse"] if rehearse else []), "--", incident]
     environment = {name: value for name, value in app.environment.items() if not name.startswith(_FOREIGN)}
@@ -135,14 +135,14 @@ def _next_step(folder: str) -> str:
 def _shape(app: App, config: str | None, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the drill cluster's settings. Precedence: flags, node.yaml, the configured cluster, defaults."""
     settings = _shape_from_file(Path(config)) if config else {}
-    known = {**settings, **given}
+    shape = {**settings, **given}
     configured = bool(app.settings.get("addresses") or lookup(app.environment, "ADDR"))
-    if configured and not {"nodes", "shares", "threshold"} <= set(known):
-        known = {**_shape_from_cluster(app), **known}
-    known = {"nodes": 3, "shares": 5, "threshold": min(3, known.get("shares", 5)), **known}
-    if known["threshold"] > known["shares"] or (known["threshold"] == 1 and known["shares"] > 1):
+    if configured and not {"nodes", "shares", "threshold"} <= set(shape):
+        shape = {**_shape_from_cluster(app), **shape}
+    shape = {"nodes": 3, "shares": 5, "threshold": min(3, shape.get("shares", 5)), **shape}
+    if shape["threshold"] > shape["shares"] or (shape["threshold"] == 1 and shape["shares"] > 1):
         raise LocalError("-key-threshold must be between 2 and -key-shares, or 1 with a single share.", field="-t")
-    return known
+    return shape
 
 
 def _shape_from_cluster(app: App) -> dict[str, Any]:

@@ -25,8 +25,8 @@ class OperationToken:
 
     def root_init(self, *, otp: str = "", pgp_key: str = "") -> RootStatus:
         """Start an attempt."""
-        given = {name: value for name, value in (("otp", otp), ("pgp_key", pgp_key)) if value}
-        return _status(self._logical.write(f"{_PATH}/attempt", given).data)
+        parameters = {name: value for name, value in (("otp", otp), ("pgp_key", pgp_key)) if value}
+        return _status(self._logical.write(f"{_PATH}/attempt", parameters).data)
 
     def root_update(self, share: str, nonce: str) -> RootStatus:
         """Submit one key share."""

@@ -95,11 +95,11 @@ def _handle_vault_style_join(app: App, url: str) -> None:
             peers = client.raft.list_peers().peers
         except HoldfastError:
             peers = ()
-    known = next((peer.node_id for peer in peers if parse_address(peer.api_address) == address), None)
-    if known is None:
+    member_id = next((peer.node_id for peer in peers if parse_address(peer.api_address) == address), None)
+    if member_id is None:
         raise LocalError(how_to_join(address), field="node_id")
-    text = f"{known} at {address} is a member of this cluster. There is nothing to do."
-    app.show({"data": {"node_id": known, "joined": True}}, lambda: text)
+    text = f"{member_id} at {address} is a member of this cluster. There is nothing to do."
+    app.show({"data": {"node_id": member_id, "joined": True}}, lambda: text)
 
 
 @raft.command("list-peers", context_settings=SETTINGS)
@@ -114,8 +114,8 @@ def list_peers(app: App) -> None:
       holdfast operator members
     """
     with app.client() as client:
-        known = client.raft.list_peers()
-    app.show(_value(known), lambda: _text(known))
+        membership = client.raft.list_peers()
+    app.show(_value(membership), lambda: _text(membership))
 
 
 @raft.command("remove-peer", context_settings=SETTINGS)
@@ -159,7 +159,7 @@ def replica(app: App) -> None:
     app.show({"data": {**asdict(state), "differing": list(state.differing)}}, lambda: _replica_text(state))
 
 
-def _value(known: PeerList) -> dict[str, object]:
+def _value(membership: PeerList) -> dict[str, object]:
     servers = [
         {
             "node_id": peer.node_id,
@@ -172,26 +172,30 @@ def _value(known: PeerList) -> dict[str, object]:
             "match_index": peer.match_index,
             "last_contact_ms": peer.last_contact_ms,
         }
-        for peer in known.peers
+        for peer in membership.peers
     ]
-    facts = {"term": known.term, "commit_index": known.commit_index, "applied_index": known.applied_index}
-    return {"data": {"config": {"index": known.index, "servers": servers}, **facts}}
+    facts = {
+        "term": membership.term,
+        "commit_index": membership.commit_index,
+        "applied_index": membership.applied_index,
+    }
+    return {"data": {"config": {"index": membership.index, "servers": servers}, **facts}}
 
 
-def _text(known: PeerList) -> str:
+def _text(membership: PeerList) -> str:
     headings = ["Node", "Cluster Address", "API Address", "State", "Voter", "Unsealed", "Behind", "Last Contact"]
     unreached = [
         why_unreached(peer.node_id, peer.cluster_address, peer.last_contact_ms / 1000)
-        for peer in known.peers
+        for peer in membership.peers
         if not (peer.leader or peer.connected or peer.match_index)
     ]
-    return "\n".join([table(headings, [_row(peer, known) for peer in known.peers]), *filter(None, unreached)])
+    return "\n".join([table(headings, [_row(peer, membership) for peer in membership.peers]), *filter(None, unreached)])
 
 
-def _row(peer: Peer, known: PeerList) -> list[object]:
+def _row(peer: Peer, membership: PeerList) -> list[object]:
     state = "leader" if peer.leader else "follower" if peer.connected else "unreachable"
     contact = "-" if peer.leader else f"{peer.last_contact_ms / 1000:.1f}s ago"
-    behind = max(0, known.commit_index - peer.match_index)
+    behind = max(0, membership.commit_index - peer.match_index)
     eligible = peer.eligible if peer.leader or peer.connected else "unknown"
     return [peer.node_id, peer.cluster_address, peer.api_address, state, peer.voter, eligible, behind, contact]
 

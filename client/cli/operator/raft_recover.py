@@ -95,8 +95,8 @@ def apply(
       holdfast operator raft recover apply -data-dir=/var/lib/holdfast node-5.json
       holdfast operator raft recover apply -data-dir=./node-4/data -data-dir=./node-5/data -confirm=production
     """
-    given = (("--confirm", confirm), ("--cluster-address", cluster_address), ("--api-address", api_address))
-    options = [part for name, value in given if value for part in (name, value)]
+    flags = (("--confirm", confirm), ("--cluster-address", cluster_address), ("--api-address", api_address))
+    options = [part for name, value in flags if value for part in (name, value)]
     options += ["--give-up-restore"] if give_up_restore else []
     _run_recover(app, ["apply", *options, *_survivors(data_dirs, reports)])
 

@@ -316,14 +316,14 @@ def _format_status(state: Mapping[str, Any]) -> str:
         facts["Invited"] = ", ".join(state["invited"])
     rows = [
         [
-            one["node_id"],
-            one["connection_status"],
-            one["state"],
-            _lag(one),
-            "unknown" if one.get("canary_ms") is None else f"{one['canary_ms'] / 1000:.2f}s",
-            one["last_heartbeat"] or "never",
+            secondary["node_id"],
+            secondary["connection_status"],
+            secondary["state"],
+            _lag(secondary),
+            "unknown" if secondary.get("canary_ms") is None else f"{secondary['canary_ms'] / 1000:.2f}s",
+            secondary["last_heartbeat"] or "never",
         ]
-        for one in state["secondaries"]
+        for secondary in state["secondaries"]
     ]
     listed = (
         table(["Secondary", "Connection", "State", "Behind", "Round Trip", "Last Report"], rows)

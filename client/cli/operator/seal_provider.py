@@ -67,9 +67,9 @@ def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ..
       holdfast operator seal-provider add -type=awskms -name=kms -priority=1 key_id=alias/holdfast region=eu-central-1
       holdfast operator seal-provider add -type=pkcs11 -name=hsm -priority=2 token=holdfast key=seal
     """
-    given = _parameters(parameters)
+    values = _parameters(parameters)
     with app.client() as client:
-        provider = client.seal_providers.add(name, type=kind, priority=priority, parameters=given)
+        provider = client.seal_providers.add(name, type=kind, priority=priority, parameters=values)
     if provider.development:
         app.warn(_FOR_DEVELOPMENT)
     app.show(_facts(provider), lambda: f"{provider.name} was added; every node now checks its health.")
@@ -104,8 +104,8 @@ def list_(app: App) -> None:
       holdfast operator seal-provider list -format=json
     """
     with app.client() as client:
-        known = client.seal_providers.list()
-    app.show(_list_facts(known), lambda: _list_text(known))
+        listing = client.seal_providers.list()
+    app.show(_list_facts(listing), lambda: _list_text(listing))
 
 
 @seal_provider.command(context_settings=SETTINGS)
@@ -145,8 +145,8 @@ def health_facts(provider: SealProviderHealth) -> dict[str, Any]:
 
 def health_text(provider: SealProviderHealth) -> str:
     """Summarize a provider's health in one line."""
-    shown = f"{provider.name} ({provider.type}): {provider.health}"
-    return f"{shown}, for development only" if provider.development else shown
+    summary = f"{provider.name} ({provider.type}): {provider.health}"
+    return f"{summary}, for development only" if provider.development else summary
 
 
 def _health_row(provider: SealProviderHealth) -> dict[str, object]:
@@ -172,39 +172,41 @@ def _facts(provider: SealProvider) -> dict[str, Any]:
     }
 
 
-def _list_facts(known: SealProviderList) -> dict[str, Any]:
+def _list_facts(listing: SealProviderList) -> dict[str, Any]:
     members = [
         {
             "node_id": member.node_id,
             "error": member.error or None,
             "providers": [health_facts(provider) for provider in member.providers],
         }
-        for member in known.members
+        for member in listing.members
     ]
-    return {"data": {"providers": [_facts(provider) for provider in known.providers], "members": members}}
+    return {"data": {"providers": [_facts(provider) for provider in listing.providers], "members": members}}
 
 
-def _list_text(known: SealProviderList) -> str:
-    if not known.providers:
+def _list_text(listing: SealProviderList) -> str:
+    if not listing.providers:
         return "No auto-unseal providers are configured; nodes are unsealed with key shares."
     headings = ("Name", "Type", "Priority", "Node", "Health", "Last Check", "Last Success", "Reason")
     rows: list[tuple[object, ...]] = []
-    for provider in known.providers:
-        shown: tuple[object, ...] = (provider.name, provider.type, provider.priority)
-        for member in known.members:
-            found = next((each for each in member.providers if each.name == provider.name), None)
-            if found is None:
+    for provider in listing.providers:
+        columns: tuple[object, ...] = (provider.name, provider.type, provider.priority)
+        for member in listing.members:
+            health = next((each for each in member.providers if each.name == provider.name), None)
+            if health is None:
                 rows.append(
-                    (*shown, member.node_id, "unknown", None, None, member.error or "not yet checked by this node")
+                    (*columns, member.node_id, "unknown", None, None, member.error or "not yet checked by this node")
                 )
             else:
-                rows.append((*shown, member.node_id, found.health, found.last_check, found.last_success, found.message))
+                rows.append(
+                    (*columns, member.node_id, health.health, health.last_check, health.last_success, health.message)
+                )
     text = table(headings, rows)
-    return f"{text}\n\n{_FOR_DEVELOPMENT}" if any(provider.development for provider in known.providers) else text
+    return f"{text}\n\n{_FOR_DEVELOPMENT}" if any(provider.development for provider in listing.providers) else text
 
 
 def _parameters(arguments: tuple[str, ...]) -> dict[str, str]:
-    given = named_values(arguments, "a parameter as key=value", field="parameters")
-    if len(given) < len(arguments):
+    values = named_values(arguments, "a parameter as key=value", field="parameters")
+    if len(values) < len(arguments):
         raise LocalError("a parameter is given twice.", field="parameters")
-    return given
+    return values

@@ -61,8 +61,8 @@ def read(app: App, path: str) -> None:
     Example:
       holdfast operator replication unsent read secret/myapp/db
     """
-    found = app.read(f"{_UNSENT}/{path.strip('/')}")
-    app.show({"data": found}, lambda: json.dumps(found["data"], indent=2, ensure_ascii=False))
+    secret = app.read(f"{_UNSENT}/{path.strip('/')}")
+    app.show({"data": secret}, lambda: json.dumps(secret["data"], indent=2, ensure_ascii=False))
 
 
 @unsent.command(context_settings=SETTINGS)

@@ -85,13 +85,13 @@ class Cluster:
 
 def test_what_has_a_lease_is_kept_for_tokens_that_are_known() -> None:
     cluster = Cluster()
-    assert cluster.ask().answer == cluster.ask().answer
+    assert cluster.ask().response == cluster.ask().response
     cluster.now = 7
     assert cluster.ask().age_s == 7
     assert not cluster.keeps("secret/data/app")
     assert not cluster.keeps(token="somebody")
     assert cluster.keeps("auth/approle/login", "", "POST")
-    logged_in = body(cluster.ask("auth/approle/login", "", "POST").answer)["auth"]["client_token"]
+    logged_in = body(cluster.ask("auth/approle/login", "", "POST").response)["auth"]["client_token"]
     assert cluster.keeps(token=logged_in)
     assert cluster.keeps("auth/token/create", logged_in, "POST")
     assert not cluster.keeps("auth/token/create", "somebody", "POST")
@@ -203,7 +203,7 @@ def test_of_those_who_ask_the_same_at_once_one_asks_the_cluster(monkeypatch: pyt
     for thread in threads:
         thread.join(30)
     assert len(found) == 5
-    assert len({one.answer.body for one in found}) == len(cluster.asked) == 1
+    assert len({one.response.body for one in found}) == len(cluster.asked) == 1
 
 
 def test_there_is_a_limit_to_what_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -229,14 +229,14 @@ class Node:
         (folder / "node.pem").write_text(held.pem)
         (folder / "node.key").write_text(held.key_pem)
         self.asked: list[Request] = []
-        self.answers: list[Answer] = [answer(data={"a": 1})]
+        self.responses: list[Answer] = [answer(data={"a": 1})]
         tls = ServerTls(str(folder / "node.pem"), str(folder / "node.key"))
         self.listener = Listener(Listening("127.0.0.1", 0, tls=tls), self.serve)
         self.address = f"127.0.0.1:{self.listener.port}"
 
     def serve(self, request: Request, _at: Listening) -> Answer:
         self.asked.append(request)
-        return self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
+        return self.responses.pop(0) if len(self.responses) > 1 else self.responses[0]
 
 
 @pytest.fixture(scope="module")
@@ -310,7 +310,7 @@ def test_the_agents_token_is_lent_as_configured(
 
 
 def test_who_uses_the_agents_token_is_not_shown_it(tmp_path: Path, node: Node) -> None:
-    node.answers = [answer(data={"id": "own", "accessor": "a", "ttl": 5}), answer(data={"id": "mine"})]
+    node.responses = [answer(data={"id": "own", "accessor": "a", "ttl": 5}), answer(data={"id": "mine"})]
     with proxy(tmp_path, node.address, lends=Lends.MISSING) as ask:
         assert json.loads(ask("/v1/auth/token/lookup-self")[1]) == {"data": {"ttl": 5}}
         assert json.loads(ask("/v1/auth/token/lookup-self", X_Vault_Token="mine")[1]) == {"data": {"id": "mine"}}
@@ -318,7 +318,7 @@ def test_who_uses_the_agents_token_is_not_shown_it(tmp_path: Path, node: Node) -
 
 def test_a_token_that_has_ended_is_reported_to_the_agent(tmp_path: Path, node: Node) -> None:
     reported: list[int] = []
-    node.answers = [
+    node.responses = [
         Answer(403, JSON, b'{"errors":["permission denied"]}'),
         Answer(403, JSON, b'{"errors":["permission denied: invalid token"]}'),
     ]
@@ -344,7 +344,7 @@ def test_a_request_is_passed_on_as_it_came(tmp_path: Path, node: Node) -> None:
 
 
 def test_long_answers_pass_in_pieces(tmp_path: Path, node: Node) -> None:
-    node.answers = [Answer(200, (), iter([b"a" * 70_000] * 200))]
+    node.responses = [Answer(200, (), iter([b"a" * 70_000] * 200))]
     with proxy(tmp_path, node.address) as ask:
         status, found, _ = ask("/v1/sys/storage/raft/snapshot")
     assert (status, len(found)) == (200, 14_000_000)
@@ -353,7 +353,7 @@ def test_long_answers_pass_in_pieces(tmp_path: Path, node: Node) -> None:
 def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: Node, authority: Authority) -> None:
     with socket.create_server(("127.0.0.1", 0)) as closed:
         down = f"127.0.0.1:{closed.getsockname()[1]}"
-    node.answers = [Answer(503, (), b'{"errors":["no leader"]}'), answer(data={})]
+    node.responses = [Answer(503, (), b'{"errors":["no leader"]}'), answer(data={})]
     with proxy(tmp_path, down, node.address) as ask:
         assert ask(method="POST", body=b"{}")[0] == 200
         ids = [[value for name, value in one.headers if name == "x-holdfast-request-id"] for one in node.asked]
@@ -367,7 +367,7 @@ def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: No
 
 
 def test_a_cluster_that_waits_for_somebody_is_not_waited_for(tmp_path: Path, node: Node) -> None:
-    node.answers = [Answer(503, (), b'{"errors":["Vault is sealed"]}')]
+    node.responses = [Answer(503, (), b'{"errors":["Vault is sealed"]}')]
     with proxy(tmp_path, node.address) as ask:
         assert (ask()[0], len(node.asked)) == (503, 1)
 
@@ -382,7 +382,7 @@ def test_a_node_that_is_not_the_clusters_gets_nothing(tmp_path: Path, node: Node
 
 def test_the_agent_answers_for_itself(tmp_path: Path, node: Node) -> None:
     reported: list[int] = []
-    node.answers = [lease(1)]
+    node.responses = [lease(1)]
     with proxy(
         tmp_path, node.address, lends=Lends.MISSING, keeps=True, quits=True, ended=lambda: reported.append(1)
     ) as ask:
@@ -476,7 +476,7 @@ def test_a_write_is_not_repeated_when_nodes_may_have_forgotten_it(
     def sleeps(_: float) -> None:
         now[0] += 25
 
-    node.answers = [Answer(503, (), b'{"errors":["no leader"]}')]
+    node.responses = [Answer(503, (), b'{"errors":["no leader"]}')]
     config = ClientConfig(node.address, ca_file=tmp_path / "ca.pem", timeout_s=3600)
     with closing(Nodes(config, clock=lambda: now[0], sleep=sleeps)) as nodes:
         assert nodes.send(Request("POST", "/v1/x")).status == 503

@@ -183,7 +183,7 @@ def test_everything_that_is_wrong_is_said_at_once_and_by_name() -> None:
     for words in (
         "line 1: listener: other machines can reach this address",
         'line 2: api_proxy.use_auto_auth_token must be true, false or "force"',
-        "line 3: vault.tls_skip_verify is not supported: name the cluster's CA",
+        "line 3: vault.tls_skip_verify is not supported: set ca_cert to the cluster's CA",
         "line 4: template.colour is not supported",
         'line 4: template.perms must be a mode, such as "0640"',
         "line 4: template: needs either source or contents",
@@ -227,7 +227,7 @@ def test_a_login_that_is_not_supported_is_refused_before_anything_begins(text: s
 
 def test_files_that_a_listener_needs_are_looked_at_before_anything_begins() -> None:
     text = 'listener "tcp" { address = "127.0.0.1:1" tls_cert_file = "/none" tls_key_file = "/none" }'
-    with pytest.raises(LocalError, match="files for TLS cannot be used: No such file"):
+    with pytest.raises(LocalError, match="listener's TLS files: No such file"):
         Agent(read(text), ClientConfig(), {})
 
 
