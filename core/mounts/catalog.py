@@ -1,5 +1,6 @@
-"""`sys/plugins/catalog`: which plug-ins the node that answers has. They are named in its configuration, so there is
-nothing to write here, and nodes may differ; `DESIGN.md` says what follows from that.
+"""`sys/plugins/catalog`: the plug-ins of the node that serves the request.
+
+Plug-ins are named in the node's configuration, so the catalog is read-only and may differ between nodes.
 """
 
 from __future__ import annotations
@@ -12,63 +13,64 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.proto.errors import NotFound
 
-_KIND = {"kind": "secret, auth or audit."}
+_KIND = {"kind": "Plug-in type: secret, auth or audit."}
 
 
 def catalog_mounts(plugins: Sequence[Plugin], devices: Sequence[str] = ()) -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`. devices: the types of audit devices."""
+    """Return the catalog's system mount. devices: the audit device types."""
     entries = [_entry(p.kind, p.type, p.origin, p.version) for p in plugins]
     entries += [_entry("audit", type_, "", "") for type_ in devices]
     return [SystemMount("sys/plugins/catalog/", CatalogEngine(entries), "shared/core")]
 
 
 class CatalogEngine:
-    """`sys/plugins/catalog`. It stores nothing."""
+    """Serves `sys/plugins/catalog`. It stores nothing."""
 
     type = "catalog"
-    help = "The plug-ins of the node that answers."
+    help = "The plug-in catalog of the node that serves the request."
 
     def __init__(self, entries: Sequence[dict[str, Any]]) -> None:
         self._entries = sorted(entries, key=lambda entry: (entry["type"], entry["name"]))
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
-        names = OperationSpec(self._names, "List the names of the plug-ins of a kind.")
+        names = OperationSpec(self._names, "List the names of the plug-ins of one type.")
         return (
             PathSpec(
-                "", {Operation.READ: OperationSpec(self._all, "List the plug-ins.")}, "The plug-ins of this node."
+                "",
+                {Operation.READ: OperationSpec(self._list_all, "List all plug-ins.")},
+                "The plug-in catalog of this node.",
             ),
             PathSpec(
                 "{kind}",
                 {Operation.READ: names, Operation.LIST: names},
-                "The plug-ins of a kind.",
+                "The plug-ins of one type.",
                 captures=_KIND,
             ),
             PathSpec(
                 "{kind}/{name}",
-                {Operation.READ: OperationSpec(self._one, "Read what is known of it.")},
-                "A plug-in.",
-                captures={**_KIND, "name": "Its type, as it is enabled by."},
+                {Operation.READ: OperationSpec(self._read, "Read a plug-in's origin and version.")},
+                "A plug-in in the catalog.",
+                captures={**_KIND, "name": "Name of the plug-in, as used to enable it."},
             ),
         )
 
-    async def _all(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (the contract's form)
-        kinds: dict[str, Any] = {kind: self._of(kind) for kind in ("auth", "secret", "audit")}
+    async def _list_all(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (the contract's form)
+        kinds: dict[str, Any] = {kind: self._names_of(kind) for kind in ("auth", "secret", "audit")}
         return Response(data={**kinds, "detailed": self._entries})
 
     async def _names(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        names = self._of(ctx.fields["kind"])
+        names = self._names_of(ctx.fields["kind"])
         if not names:
-            raise NotFound("there are no plug-ins of this kind")
+            raise NotFound("there are no plug-ins of this type")
         return Response(data={"keys": names})
 
-    async def _one(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         for entry in self._entries:
             if (entry["type"], entry["name"]) == (ctx.fields["kind"], ctx.fields["name"]):
                 return Response(data=entry)
-        raise NotFound("there is no such plug-in: see sys/plugins/catalog")
+        raise NotFound("no such plug-in: see sys/plugins/catalog")
 
-    def _of(self, kind: str) -> list[str]:
+    def _names_of(self, kind: str) -> list[str]:
         return [entry["name"] for entry in self._entries if entry["type"] == kind]
 
 

@@ -1,9 +1,8 @@
-"""`sys/mounts` and `sys/auth`: enabling, changing, moving and disabling secret engines and auth methods. The meanings
-are Vault's.
+"""`sys/mounts` and `sys/auth`: enable, tune, move and disable secrets engines and auth methods, as in Vault.
 
-Disabling takes the mount out of the table, so that nothing of it is served from that moment on, and notes where its
-records are; `background/housekeeping.py` removes them a page at a time. Moving changes the path and no record. The
-tokens that came of an auth method end with it: they name it, and every use of one looks for it in the table.
+Disabling removes the mount from the table immediately; `background/garbage_collection.py` deletes its data later.
+Moving changes only the path. Disabling an auth method invalidates its tokens, because every use of a token checks that
+its mount is still in the table.
 """
 
 from __future__ import annotations
@@ -36,63 +35,71 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, Conflict, FailedPrecondition, InvalidArgument, NotFound
 
 MOUNTS_MAX = 1000
-"""How many engines and auth methods may be enabled."""
+"""The maximum number of secrets engines and auth methods in a namespace."""
 
 RESERVED = ("sys", "auth", "audit", "cubbyhole", "identity")
-"""First segments of paths that are no engine's."""
+"""First path segments that a secrets engine cannot use."""
 
 TOKEN_PATH = "auth/token/"  # noqa: S105  (a path)
-"""The auth method that is always there."""
+"""The path of the built-in token auth method."""
 
 _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _TUNE = "tune"
 _BASE = {Kind.SECRET: "", Kind.AUTH: AUTH_PREFIX}
 _TOKEN = Mount(type="token", uuid="", created="", description="token based credentials", kind=Kind.AUTH)
 _WRITE: Mapping[str, Field] = {
-    "type": Text("The engine or method, when one is enabled; the path when not given."),
-    "description": Text("For people.", default=None),
-    "options": Options("The engine's options; when tuning, those that are changed."),
-    "local": Boolean("Whether each cluster that replicates has records of its own there.", default=None),
-    "config": Object("Settings to enable it with.", members=mount_tuning.CONFIG),
+    "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
+    "description": Text("Human-readable description of the mount.", default=None),
+    "options": Options("Engine-specific options. When tuning, only the given options change."),
+    "local": Boolean("Make the mount local: its data is not replicated, and each cluster has its own.", default=None),
+    "config": Object("Initial tuning settings of the mount.", members=mount_tuning.CONFIG),
     **mount_tuning.CONFIG,
 }
-_MOUNT = {"path": "The path of the mount; with /tune after it, its settings."}
+_MOUNT = {"path": "Path of the mount. Append /tune for its settings."}
 
 
 class MountsEngine:
-    """`sys/`. Its view is the core's own part of the tree. engines, methods: what can be enabled, by type."""
+    """Serves the mount paths of `sys/`. engines, methods: the available plug-ins, by type."""
 
     type = "system"
-    help = "The secret engines and auth methods: enabling, tuning, moving and disabling them."
+    help = "Enable, tune, move and disable secrets engines and auth methods."
 
     def __init__(self, engines: Mapping[str, Engine], methods: Mapping[str, Engine] | None = None) -> None:
-        self._known: Mapping[Kind, Mapping[str, Engine]] = {Kind.SECRET: engines, Kind.AUTH: methods or {}}
+        self._plugins: Mapping[Kind, Mapping[str, Engine]] = {Kind.SECRET: engines, Kind.AUTH: methods or {}}
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
-        moving = {"from": Text("Where it is.", required=True), "to": Text("Where it goes.", required=True)}
+        moving = {
+            "from": Text("Current path of the mount.", required=True),
+            "to": Text("New path of the mount.", required=True),
+        }
         return (
-            PathSpec("mounts", {Operation.READ: OperationSpec(_list, "List the mounts.")}, "The secret engines."),
+            PathSpec(
+                "mounts", {Operation.READ: OperationSpec(_list, "List the mounts.")}, "The enabled secrets engines."
+            ),
             PathSpec(
                 "mounts/{path...}",
                 {
-                    Operation.READ: OperationSpec(_read, "Read a mount, or how it is tuned."),
-                    Operation.UPDATE: OperationSpec(self._write, "Enable or tune an engine.", _WRITE),
-                    Operation.DELETE: OperationSpec(_disable, "Disable an engine and destroy what it keeps."),
+                    Operation.READ: OperationSpec(_read, "Read a mount or its tuning settings."),
+                    Operation.UPDATE: OperationSpec(self._write, "Enable or tune a secrets engine.", _WRITE),
+                    Operation.DELETE: OperationSpec(
+                        _disable, "Disable a secrets engine and permanently delete its data."
+                    ),
                 },
-                "A secret engine; with /tune, its settings.",
+                "A secrets engine mount, or its settings with /tune.",
                 captures=_MOUNT,
                 exists=_exists,
             ),
-            PathSpec("auth", {Operation.READ: OperationSpec(_list, "List the auth methods.")}, "The auth methods."),
+            PathSpec(
+                "auth", {Operation.READ: OperationSpec(_list, "List the auth methods.")}, "The enabled auth methods."
+            ),
             PathSpec(
                 "auth/{path...}",
                 {
-                    Operation.READ: OperationSpec(_read, "Read an auth method, or how it is tuned."),
+                    Operation.READ: OperationSpec(_read, "Read an auth method or its tuning settings."),
                     Operation.UPDATE: OperationSpec(self._write, "Enable or tune an auth method.", _WRITE),
-                    Operation.DELETE: OperationSpec(_disable, "Disable an auth method; its tokens end."),
+                    Operation.DELETE: OperationSpec(_disable, "Disable an auth method and revoke its tokens."),
                 },
-                "An auth method; with /tune, its settings.",
+                "An auth method mount, or its settings with /tune.",
                 captures=_MOUNT,
                 sudo=True,
                 exists=_exists,
@@ -105,33 +112,37 @@ class MountsEngine:
             ),
             PathSpec(
                 "remount/status/{migration_id}",
-                {Operation.READ: OperationSpec(_moved, "Read where the mount is.")},
-                "A move of a mount, which is over when it is answered.",
-                captures={"migration_id": "What the move was answered with."},
+                {Operation.READ: OperationSpec(_move_status, "Read the status of a mount migration.")},
+                "The status of a mount migration. A migration is complete when sys/remount returns.",
+                captures={"migration_id": "Migration ID returned by sys/remount."},
             ),
         )
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        path, settings = _named(ctx)
+        path, settings = _parse_target(ctx)
         await check_no_namespace(view, path)
-        table = await _table(view)
+        table = await _load_table(view)
         if path == TOKEN_PATH:
-            raise InvalidArgument("the auth method token is part of the core and is not changed", field="path")
+            raise InvalidArgument("the token auth method is built in and cannot be changed", field="path")
         return self._tune(ctx, view, table, path) if settings else self._enable(ctx, view, table, path)
 
     def _enable(self, ctx: HandlerContext, view: StorageView, table: MountTable, path: str) -> Response:
-        kind = _kind_asked(ctx, path)
-        _free(table, path)
+        kind = _checked_kind(ctx, path)
+        _check_path_available(table, path)
         for name in mount_tuning.CONFIG:
             if ctx.data[name] is not None:
-                raise InvalidArgument(f"{name} is a setting: put it into config, or tune the mount", field=name)
+                raise InvalidArgument(
+                    f"{name} is a tuning setting: put it in config, or tune the mount after enabling it", field=name
+                )
         if len(table.mounts) >= MOUNTS_MAX:
-            raise FailedPrecondition(f"{MOUNTS_MAX} engines are enabled, the most allowed: disable one first")
+            raise FailedPrecondition(f"the limit of {MOUNTS_MAX} mounts is reached: disable one first")
         type_ = ctx.data["type"] or path.removesuffix("/").removeprefix(_BASE[kind])
-        known = self._known[kind]
-        if not _TYPE.fullmatch(type_) or type_ not in known:
-            what = "engine" if kind is Kind.SECRET else "auth method"
-            raise InvalidArgument(f"there is no such {what}; there are: {', '.join(sorted(known))}", field="type")
+        available = self._plugins[kind]
+        if not _TYPE.fullmatch(type_) or type_ not in available:
+            kind_name = "engine" if kind is Kind.SECRET else "auth method"
+            raise InvalidArgument(
+                f"no such {kind_name}; the available types are: {', '.join(sorted(available))}", field="type"
+            )
         mount = new_mount(
             engine=type_,
             created=rfc3339(ctx.now),
@@ -145,32 +156,35 @@ class MountsEngine:
             mount, config=mount_tuning.tuned(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s)
         )
         if any(mount.accessor == other.accessor for other in table.mounts.values()):
-            raise Conflict("the accessor that was drawn is taken: try again")
-        _store(view, table, {**table.mounts, path: mount})
+            raise Conflict("the generated mount accessor is already in use: retry the request")
+        _store_table(view, table, {**table.mounts, path: mount})
         return Response()
 
     def _tune(self, ctx: HandlerContext, view: StorageView, table: MountTable, path: str) -> Response:
-        mount = _mounted(table, path)
+        mount = _get_mount(table, path)
         if ctx.data["local"] is not None:
-            raise InvalidArgument("a mount is local from its beginning or never: enable another one", field="local")
+            raise InvalidArgument("local cannot be changed after a mount is enabled: enable a new mount", field="local")
         if ctx.data["type"]:
-            raise InvalidArgument("the engine of a mount cannot be changed: enable another one", field="type")
+            raise InvalidArgument("the type of a mount cannot be changed: enable a new mount", field="type")
         if ctx.data["config"] is not None:
-            raise InvalidArgument("config is for enabling: give the settings themselves", field="config")
+            raise InvalidArgument(
+                "config is accepted only when enabling a mount: send tuning settings as top-level parameters",
+                field="config",
+            )
         changes: dict[str, Any] = {"config": mount_tuning.tuned(mount.config, ctx.data, mount.kind, ctx.longest_ttl_s)}
         if ctx.data["description"] is not None:
             changes["description"] = ctx.data["description"]
         if ctx.data["options"] is not None:
             changes["options"] = {**mount.options, **self._options(mount.kind, mount.type, ctx.data)}
-            check_change = getattr(self._known[mount.kind].get(mount.type), "check_change", None)
+            check_change = getattr(self._plugins[mount.kind].get(mount.type), "check_change", None)
             if check_change is not None:
                 check_change(mount.options, changes["options"])
-        _store(view, table, {**table.mounts, path: msgspec.structs.replace(mount, **changes)})
+        _store_table(view, table, {**table.mounts, path: msgspec.structs.replace(mount, **changes)})
         return Response()
 
     def _options(self, kind: Kind, type_: str, data: Mapping[str, Any]) -> dict[str, str]:
         options: dict[str, str] = data["options"] or {}
-        check = getattr(self._known[kind].get(type_), "check_options", None)
+        check = getattr(self._plugins[kind].get(type_), "check_options", None)
         if check is not None:
             check(options)
         elif options:
@@ -181,84 +195,87 @@ class MountsEngine:
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     kind = Kind.AUTH if ctx.path == "auth" else Kind.SECRET
     mounts = {
-        path.removeprefix(_BASE[kind]): _shown(mount)
-        for path, mount in (await _table(view)).mounts.items()
+        path.removeprefix(_BASE[kind]): _to_response(mount)
+        for path, mount in (await _load_table(view)).mounts.items()
         if mount.kind is kind
     }
     if kind is Kind.SECRET:
-        mounts["sys/"] = _shown(Mount(type="system", uuid="", created="", description="system endpoints"))
+        mounts["sys/"] = _to_response(Mount(type="system", uuid="", created="", description="system endpoints"))
     else:
-        mounts["token/"] = _shown(_TOKEN)
+        mounts["token/"] = _to_response(_TOKEN)
     return Response(data=dict(sorted(mounts.items())))
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
-    path, settings = _named(ctx)
-    mount = _TOKEN if path == TOKEN_PATH else _mounted(await _table(view), path)
+    path, settings = _parse_target(ctx)
+    mount = _TOKEN if path == TOKEN_PATH else _get_mount(await _load_table(view), path)
     if settings:
-        shown = mount_tuning.in_force(mount.config, ctx.longest_ttl_s)
-        return Response(data={"description": mount.description, "options": mount.options or None, **shown})
-    return Response(data=_shown(mount))
+        config = mount_tuning.in_force(mount.config, ctx.longest_ttl_s)
+        return Response(data={"description": mount.description, "options": mount.options or None, **config})
+    return Response(data=_to_response(mount))
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
-    path, settings = _named(ctx)
-    return settings or path in (await _table(view)).mounts
+    path, settings = _parse_target(ctx)
+    return settings or path in (await _load_table(view)).mounts
 
 
 async def _disable(ctx: HandlerContext, view: StorageView) -> Response:
-    path, settings = _named(ctx)
+    path, settings = _parse_target(ctx)
     if settings:
-        raise InvalidArgument("what is disabled is a mount, not its settings: leave out /tune", field="path")
+        raise InvalidArgument("to disable a mount, use its path without /tune", field="path")
     if path == TOKEN_PATH:
-        raise InvalidArgument("the auth method token is part of the core and cannot be disabled", field="path")
-    _kind_asked(ctx, path)
-    table = await _table(view)
+        raise InvalidArgument("the token auth method is built in and cannot be disabled", field="path")
+    _checked_kind(ctx, path)
+    table = await _load_table(view)
     mounts = dict(table.mounts)
     mount = mounts.pop(path, None)
-    if mount is not None:  # what is not there is disabled already, as Vault has it
-        _store(view, table, mounts, (*table.dropping, mount.records(ctx.scope)))
+    if mount is not None:  # as in Vault, disabling a missing mount succeeds
+        _store_table(view, table, mounts, (*table.dropping, mount.records(ctx.scope)))
     return Response()
 
 
 async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     source, target = (_path(ctx.data[name], name) for name in ("from", "to"))
     await check_no_namespace(view, target)
-    table = await _table(view)
+    table = await _load_table(view)
     mounts = dict(table.mounts)
     mount = mounts.pop(source, None)
     if mount is None:
-        raise NotFound("nothing is enabled at the path to move from: see sys/mounts and sys/auth")
+        raise NotFound("no mount exists at the path in `from`: see sys/mounts and sys/auth")
     if _kind(target) is not mount.kind:
         raise InvalidArgument(
-            'a secret engine stays one, and so does an auth method, whose path begins with "auth/"', field="to"
+            'an auth method can be moved only within "auth/", and a secrets engine only outside it', field="to"
         )
-    _free(MountTable(mounts), target)
-    _store(view, table, {**mounts, target: mount})
+    _check_path_available(MountTable(mounts), target)
+    _store_table(view, table, {**mounts, target: mount})
     return Response(data={"migration_id": mount.uuid})
 
 
-async def _moved(ctx: HandlerContext, view: StorageView) -> Response:
-    """A move is one write: whoever has its id, which is the mount's, finds it done."""
-    asked = ctx.fields["migration_id"]
-    for path, mount in (await _table(view)).mounts.items():
-        if mount.uuid == asked:
+async def _move_status(ctx: HandlerContext, view: StorageView) -> Response:
+    """Report the status of a move. A move is a single write, so it is always complete; its ID is the mount's UUID."""
+    migration_id = ctx.fields["migration_id"]
+    for path, mount in (await _load_table(view)).mounts.items():
+        if mount.uuid == migration_id:
             moved = {"source_mount": "", "target_mount": path, "status": "success"}
-            return Response(data={"migration_id": asked, "migration_info": moved})
-    raise NotFound("no mount was moved under this id, or it was disabled since")
+            return Response(data={"migration_id": migration_id, "migration_info": moved})
+    raise NotFound("no such migration ID, or the mount has since been disabled")
 
 
-def _named(ctx: HandlerContext) -> tuple[str, bool]:
-    """The mount that a path names, and whether it means its settings."""
+def _parse_target(ctx: HandlerContext) -> tuple[str, bool]:
+    """Return the mount path of a request, and whether the request is for its tuning settings."""
     base = _BASE[Kind.AUTH if ctx.path.startswith("auth/") else Kind.SECRET]
-    given = ctx.fields["path"]
-    head, _, last = given.rpartition("/")
-    return (f"{base}{head}/", True) if last == _TUNE and head else (f"{base}{given}/", False)
+    path_field = ctx.fields["path"]
+    head, _, last = path_field.rpartition("/")
+    return (f"{base}{head}/", True) if last == _TUNE and head else (f"{base}{path_field}/", False)
 
 
-def _kind_asked(ctx: HandlerContext, path: str) -> Kind:
-    """What is to be enabled or disabled. `sys/mounts/auth/<path>/tune` tunes an auth method, as Vault's commands do it,
-    and that is all: enabling and disabling one takes sudo on `sys/auth`."""
+def _checked_kind(ctx: HandlerContext, path: str) -> Kind:
+    """Return the kind of mount to enable or disable.
+
+    Vault's CLI tunes auth methods at `sys/mounts/auth/<path>/tune`, but enabling or disabling one requires sudo on
+    `sys/auth`.
+    """
     kind = _kind(path)
     if kind is Kind.AUTH and not ctx.path.startswith(AUTH_PREFIX):
         raise InvalidArgument("auth methods are enabled and disabled at sys/auth", field="path")
@@ -269,8 +286,8 @@ def _kind(path: str) -> Kind:
     return Kind.AUTH if path.startswith(AUTH_PREFIX) else Kind.SECRET
 
 
-def _path(given: str, field: str) -> str:
-    path = given.strip("/")
+def _path(path_field: str, field: str) -> str:
+    path = path_field.strip("/")
     try:
         split(path, Operation.READ)
     except InvalidArgument:
@@ -278,41 +295,45 @@ def _path(given: str, field: str) -> str:
     return path + "/"
 
 
-def _mounted(table: MountTable, path: str) -> Mount:
+def _get_mount(table: MountTable, path: str) -> Mount:
     mount = table.mounts.get(path)
     if mount is None:
-        raise NotFound("nothing is enabled at this path: see sys/mounts and sys/auth")
+        raise NotFound("no mount exists at this path: see sys/mounts and sys/auth")
     return mount
 
 
-def _free(table: MountTable, path: str) -> None:
-    """Raise unless an engine can be enabled at a path: mounts do not stand in one another."""
+def _check_path_available(table: MountTable, path: str) -> None:
+    """Raise unless the path is available for a mount. Mounts cannot be nested."""
     if path == AUTH_PREFIX:
-        raise InvalidArgument("the path of an auth method has a name after auth/", field="path")
+        raise InvalidArgument("the path of an auth method needs a name after auth/", field="path")
     if path.startswith(TOKEN_PATH):
-        raise AlreadyExists("the auth method token is always there: choose another path")
+        raise AlreadyExists("the path auth/token is reserved for the token auth method: choose another path")
     if path.split("/")[0] in RESERVED and _kind(path) is Kind.SECRET:
-        raise InvalidArgument(f"a mount's path does not begin with {', '.join(RESERVED)}", field="path")
+        raise InvalidArgument(f"a mount path must not begin with a reserved name ({', '.join(RESERVED)})", field="path")
     if path.removesuffix("/").endswith("/tune") or path in ("tune/", "auth/tune/"):
-        raise InvalidArgument('a mount\'s path does not end in "tune"', field="path")
+        raise InvalidArgument('a mount path must not end in "tune"', field="path")
     for other in table.mounts:
         if path == other:
-            raise AlreadyExists("this path is taken: disable or move what is there first, or choose another path")
+            raise AlreadyExists(
+                "the path is already in use: disable or move the existing mount, or choose another path"
+            )
         if path.startswith(other) or other.startswith(path):
-            raise AlreadyExists("something is enabled above or below this path: choose a path of its own")
+            raise AlreadyExists(
+                "another mount exists above or below this path, and mounts cannot be nested: choose another path"
+            )
 
 
-def _store(
+def _store_table(
     view: StorageView, table: MountTable, mounts: Mapping[str, Mount], dropping: Sequence[str] | None = None
 ) -> None:
     view.put(MOUNTS_NAME, MountTable(mounts, table.dropping if dropping is None else dropping).encode())
 
 
-async def _table(view: StorageView) -> MountTable:
+async def _load_table(view: StorageView) -> MountTable:
     return MountTable.decode(await view.get(MOUNTS_NAME))
 
 
-def _shown(mount: Mount) -> dict[str, Any]:
+def _to_response(mount: Mount) -> dict[str, Any]:
     return {
         "type": mount.type,
         "uuid": mount.uuid,

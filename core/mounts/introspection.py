@@ -1,9 +1,9 @@
-"""`sys/internal/`: what engines declare of the mounts that a token may see: help, an OpenAPI document, the mounts.
+"""`sys/internal/`: path help, the OpenAPI document and the mount list, limited to the mounts visible to the token.
 
-A token may see a mount when a rule of its policies gives anything at or below the mount's path. Help is a path and no
-operation of its own, so that it needs nothing from front ends and takes a policy's "read" like any other path. Which
-mount serves a path is shown to every token that may see the mount, and takes no use of the token: the command asks it
-before every `kv`, to know whether there are versions.
+A mount is visible if the token's policies grant anything at or below its path. Help is a path and not an operation, so
+it needs no gateway support and requires "read" like any other path. Looking up the mount of a path is allowed for every
+token that can see the mount and does not consume a token use, because the CLI does it before every `kv` command to
+detect the KV version.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from holdfast.proto.errors import NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 DESCRIBED_MAX = 100
-"""How many mounts one OpenAPI document describes."""
+"""The maximum number of mounts in one OpenAPI document."""
 
 
 class Introspection:
-    """See the module. mounted: the mounts of a namespace, given its table."""
+    """Serves `sys/internal/`. mounted: returns the mounts of a namespace, given its mount table."""
 
     def __init__(
         self, policies: StoredPolicies, mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]]
@@ -40,40 +40,40 @@ class Introspection:
         self._mounted = mounted
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts to add to the router."""
         return [SystemMount("sys/internal/", self, Scope.shared)]
 
     type = "internal"
-    help = "What the engines declare of themselves."
+    help = "Path help, the OpenAPI document and mount information."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine. Policies and the mount table are needed: the view is the whole tree."""
-        only = {"mount": Text("The path of the only mount to describe.")}
-        path = {"path": "A path as a request would name it, or that of a mount."}
+        """Return the paths. They receive the whole storage tree, because they read policies and the mount table."""
+        mount_filter = {"mount": Text("Describe only the mount at this path.")}
+        path = {"path": "A request path or a mount path."}
         return (
             PathSpec(
                 "help/{path...}",
-                {Operation.READ: OperationSpec(self._help, "Read what a path is and takes.")},
+                {Operation.READ: OperationSpec(self._help, "Read the description and parameters of a path.")},
                 "Help for a path.",
                 captures=path,
                 tree=True,
             ),
             PathSpec(
                 "specs/openapi",
-                {Operation.READ: OperationSpec(self._openapi, "Read the OpenAPI document.", only)},
-                "The OpenAPI 3.1 document of the mounts that the token may see.",
+                {Operation.READ: OperationSpec(self._openapi, "Read the OpenAPI document.", mount_filter)},
+                "The OpenAPI 3.1 document of the mounts that are visible to the token.",
                 tree=True,
             ),
             PathSpec(
                 "ui/mounts",
-                {Operation.READ: OperationSpec(self._mounts_seen, "List the mounts.")},
-                "The mounts that the token may see.",
+                {Operation.READ: OperationSpec(self._list_mounts, "List the mounts.")},
+                "The mounts that are visible to the token.",
                 tree=True,
             ),
             PathSpec(
                 "ui/mounts/{path...}",
                 {Operation.READ: OperationSpec(self._mount_of, "Read which mount serves a path.")},
-                "The mount that serves a path, if the token may see it.",
+                "The mount that serves a path, if it is visible to the token.",
                 captures=path,
                 tree=True,
                 every_token=True,
@@ -81,64 +81,68 @@ class Introspection:
         )
 
     async def _help(self, ctx: HandlerContext, view: StorageView) -> Response:
-        _, mount, below = await self._serving(ctx, view)
+        _, mount, below = await self._resolve(ctx, view)
         specs = [spec for spec in mount.specs if _matches(spec, below)]
         if not below and not specs:
             text = mount_text(mount.path, mount.engine, mount.specs)
         elif specs:
             text = path_text(ctx.fields["path"], specs)
         else:
-            raise NotFound("the mount has no such path: ask for the help of the mount")
-        shown = specs if specs else mount.specs
+            raise NotFound("the mount has no such path: request help for the mount to list its paths")
+        described_items = specs if specs else mount.specs
         return Response(
             data={
                 "help": text,
                 "mount": mount.path,
                 "type": mount.engine.type,
                 "engine_help": engine_help(mount.engine),
-                "paths": [described(spec) for spec in shown],
+                "paths": [described(spec) for spec in described_items],
             }
         )
 
     async def _openapi(self, ctx: HandlerContext, view: StorageView) -> Response:
-        seen = await self._seen(ctx, view)
-        wanted = ctx.data["mount"].strip("/")
-        if wanted:
-            seen = [mount for mount in seen if mount.path == f"{wanted}/"]
+        seen = await self._visible_mounts(ctx, view)
+        mount_path = ctx.data["mount"].strip("/")
+        if mount_path:
+            seen = [mount for mount in seen if mount.path == f"{mount_path}/"]
             if not seen:
-                raise NotFound("there is no such mount, or the token may not see it")
-        shown = [Mounted(mount.path, mount.engine.type, mount.specs) for mount in seen[:DESCRIBED_MAX]]
+                raise NotFound("no such mount, or it is not visible to the token")
+        described_items = [Mounted(mount.path, mount.engine.type, mount.specs) for mount in seen[:DESCRIBED_MAX]]
         warnings: tuple[str, ...] = ()
         if len(seen) > DESCRIBED_MAX:
-            warnings = (f'{len(seen)} mounts are there, {DESCRIBED_MAX} are described: name one with "mount"',)
-        return Response(data=document(shown, version=holdfast.__version__), warnings=warnings)
+            warnings = (
+                (f'only {DESCRIBED_MAX} of {len(seen)} mounts are described: select one with the "mount" parameter'),
+            )
+        return Response(data=document(described_items, version=holdfast.__version__), warnings=warnings)
 
-    async def _mounts_seen(self, ctx: HandlerContext, view: StorageView) -> Response:
-        found: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
-        for mount in await self._seen(ctx, view, listed=True):
-            if mount.kind in found:
-                found[mount.kind][mount.path.removeprefix("auth/")] = _shown(mount)
-        return Response(data=found)
+    async def _list_mounts(self, ctx: HandlerContext, view: StorageView) -> Response:
+        by_kind: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
+        for mount in await self._visible_mounts(ctx, view, listed=True):
+            if mount.kind in by_kind:
+                by_kind[mount.kind][mount.path.removeprefix("auth/")] = _to_response(mount)
+        return Response(data=by_kind)
 
     async def _mount_of(self, ctx: HandlerContext, view: StorageView) -> Response:
-        scope, mount, _ = await self._serving(ctx, view)
+        scope, mount, _ = await self._resolve(ctx, view)
         path = scope.path.removeprefix(ctx.scope.path) + mount.path
-        limited = bool(ctx.caller.token.num_uses)  # who only looks around can leave such a token alone
-        return Response(data={"path": path, **_shown(mount), "token_uses_limited": limited})
+        limited = bool(ctx.caller.token.num_uses)  # lets shell completion avoid consuming uses
+        return Response(data={"path": path, **_to_response(mount), "token_uses_limited": limited})
 
-    async def _serving(self, ctx: HandlerContext, view: StorageView) -> tuple[Scope, MountedEngine, str]:
-        """The namespace and the mount that serve a path as a request would name it, and what follows the mount."""
+    async def _resolve(self, ctx: HandlerContext, view: StorageView) -> tuple[Scope, MountedEngine, str]:
+        """Return the namespace and mount that serve a request path, and the rest of the path."""
         assert isinstance(view, Transaction)
         namespaces = await stored_namespaces(view)
         place = namespaces.locate(ctx.scope.path, ctx.fields["path"])
         namespaces.check_open(place.scope)
-        return place.scope, *_serving(await self._seen(ctx, view, scope=place.scope), place.path)
+        return place.scope, *_resolve(await self._visible_mounts(ctx, view, scope=place.scope), place.path)
 
-    async def _seen(
+    async def _visible_mounts(
         self, ctx: HandlerContext, view: StorageView, *, scope: Scope | None = None, listed: bool = False
     ) -> Sequence[MountedEngine]:
-        """The mounts of a namespace, by default the request's, that the caller may see, by path; with `listed` also
-        those that everybody may see."""
+        """Return a namespace's mounts that are visible to the caller, sorted by path.
+
+        scope: defaults to the request's namespace. listed: also include mounts with `listing_visibility=unauth`.
+        """
         assert isinstance(view, Transaction)
         scope = scope or ctx.scope
         table = await mount_table(view, scope)
@@ -154,12 +158,12 @@ class Introspection:
         return [mount for mount in mounts if acl.reaches(base + mount.path) or (listed and mount.listed)]
 
 
-def _serving(seen: Sequence[MountedEngine], path: str) -> tuple[MountedEngine, str]:
-    """The mount with the longest path that a path begins with, and what follows. What may not be seen is not there."""
-    fitting = [mount for mount in seen if f"{path}/".startswith(mount.path)]
-    if not fitting:
-        raise PermissionDenied("permission denied: no mount that the token may see serves this path")
-    mount = max(fitting, key=lambda mount: len(mount.path))
+def _resolve(seen: Sequence[MountedEngine], path: str) -> tuple[MountedEngine, str]:
+    """Return the visible mount with the longest matching prefix, and the rest of the path."""
+    matching = [mount for mount in seen if f"{path}/".startswith(mount.path)]
+    if not matching:
+        raise PermissionDenied("permission denied: no mount that is visible to the token serves this path")
+    mount = max(matching, key=lambda mount: len(mount.path))
     return mount, f"{path}/"[len(mount.path) :].removesuffix("/")
 
 
@@ -171,5 +175,5 @@ def _matches(spec: PathSpec, below: str) -> bool:
     return any(pattern.match(segments, operation) is not None for operation in spec.operations)
 
 
-def _shown(mount: MountedEngine) -> dict[str, Any]:
+def _to_response(mount: MountedEngine) -> dict[str, Any]:
     return {"type": mount.engine.type, "description": mount.description, "options": mount.options or None}

@@ -1,7 +1,7 @@
-"""The OpenAPI 3.1 document of mounted engines, from their declarations. Pure.
+"""Generates the OpenAPI 3.1 document from the path declarations of mounted engines.
 
-A path of the document is one of the logical tree, below `/v1`, in the form that Vault's HTTP API gives it: GET reads,
-GET with `list=true` lists, POST creates and updates, PATCH patches, DELETE deletes.
+Paths are below `/v1`, with Vault's HTTP mapping: GET reads, GET with `list=true` lists, POST creates and updates, PATCH
+patches and DELETE deletes.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ _VERBS = {
 }
 
 _ERRORS = {
-    "400": "A member or the path is not as it must be.",
-    "403": "There is no valid token, or its policies do not allow this.",
-    "404": "There is nothing here.",
+    "400": "A parameter or the path is invalid.",
+    "403": "The token is missing or invalid, or its policies deny the request.",
+    "404": "Not found.",
     "503": "The node is sealed or has no leader.",
 }
 
 
 @dataclass(frozen=True)
 class Mounted:
-    """A mount as it is described. path: ends in "/"."""
+    """A mount to describe. path: ends in "/"."""
 
     path: str
     type: str
@@ -47,7 +47,7 @@ class Mounted:
 
 
 def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
-    """The document. version: of the build."""
+    """Return the OpenAPI document. version: the Holdfast version."""
     paths: dict[str, Any] = {}
     for mount in mounts:
         for spec in mount.specs:
@@ -57,14 +57,14 @@ def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
         "info": {
             "title": "Holdfast",
             "version": version,
-            "description": "The paths of the mounts that the token that asked may see.",
+            "description": "The paths of the mounts that are visible to the requesting token.",
         },
         "servers": [{"url": "/v1"}],
         "security": [{"token": []}],
         "paths": dict(sorted(paths.items())),
         "components": {
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Vault-Token"}},
-            "schemas": {"Answer": _ANSWER, "Errors": _REFUSAL},
+            "schemas": {"Answer": _RESPONSE_SCHEMA, "Errors": _ERROR_SCHEMA},
         },
     }
 
@@ -74,37 +74,37 @@ def _template(mount: str, pattern: str) -> str:
 
 
 def _path(mount: Mounted, spec: PathSpec) -> dict[str, Any]:
-    found: dict[str, Any] = {"description": spec.help}
+    result: dict[str, Any] = {"description": spec.help}
     captures = _CAPTURE.findall(spec.pattern)
     if captures:
-        found["parameters"] = [
+        result["parameters"] = [
             {
                 "name": name,
                 "in": "path",
                 "required": True,
-                "description": spec.captures.get(name, "") + (" It may hold slashes." if rest else ""),
+                "description": spec.captures.get(name, "") + (" May contain slashes." if rest else ""),
                 "schema": {"type": "string"},
             }
             for name, rest in captures
         ]
     for operation, declared in spec.operations.items():
         verb = _VERBS[operation]
-        if verb in found and operation is not Operation.LIST and not _is_list(found[verb]):
-            continue  # create and update are one request here
-        found[verb] = _operation(mount, spec, operation, declared, found.get(verb))
-    return found
+        if verb in result and operation is not Operation.LIST and not _is_list(result[verb]):
+            continue  # create and update are both POST
+        result[verb] = _operation(mount, spec, operation, declared, result.get(verb))
+    return result
 
 
 def _operation(
     mount: Mounted, spec: PathSpec, operation: Operation, declared: OperationSpec, other: Mapping[str, Any] | None
 ) -> dict[str, Any]:
-    """other: what the same verb does already: reading and listing are both a GET."""
+    """Describe an operation. other: an existing description of the same verb, since read and list are both GET."""
     lists = operation is Operation.LIST or _is_list(other)
-    found: dict[str, Any] = {
+    result: dict[str, Any] = {
         "operationId": _id(mount.path, spec.pattern, _VERBS[operation]),
         "summary": declared.help if other is None else f"{other['summary']} {declared.help}",
         "tags": [mount.type],
-        "responses": _answers(),
+        "responses": _responses(),
         "x-holdfast-capabilities": sorted(
             {*capabilities(spec, operation), *(other or {}).get("x-holdfast-capabilities", ())}
         ),
@@ -112,16 +112,16 @@ def _operation(
     }
     unguarded = declared.action is not None and declared.action.guard is not Guard.TOKEN
     if unguarded or getattr(spec, "unauthenticated", False):
-        found["security"] = []
+        result["security"] = []
     if operation.writes and operation is not Operation.DELETE:
         schema = schema_of(declared.fields, free_form=declared.free_form)
         if schema["properties"] or declared.free_form:
-            found["requestBody"] = {
+            result["requestBody"] = {
                 "required": bool(schema.get("required")),
                 "content": {"application/json": {"schema": schema}},
             }
-        return found
-    parameters = {one["name"]: one for one in (other or {}).get("parameters", ())}
+        return result
+    parameters = {parameter["name"]: parameter for parameter in (other or {}).get("parameters", ())}
     for name, field in declared.fields.items():
         parameters.setdefault(name, _query(name, field, required=other is None))
     if lists:
@@ -129,12 +129,12 @@ def _operation(
             "name": "list",
             "in": "query",
             "required": other is None,
-            "description": "true to list.",
+            "description": "Set to true to list keys.",
             "schema": {"type": "string", "enum": ["true"]},
         }
     if parameters:
-        found["parameters"] = list(parameters.values())
-    return found
+        result["parameters"] = list(parameters.values())
+    return result
 
 
 def _is_list(operation: Mapping[str, Any] | None) -> bool:
@@ -155,25 +155,25 @@ def _query(name: str, field: Field, *, required: bool) -> dict[str, Any]:
 def _id(mount: str, pattern: str, verb: str) -> str:
     words = re.findall(r"[A-Za-z0-9]+", f"{verb} {mount} {pattern}")
     # Two mounts may differ in their punctuation alone.
-    mark = format(sum(ord(c) * (i + 1) for i, c in enumerate(f"{mount} {pattern}")) % 0x10000, "04x")
-    return "-".join([*words, mark])
+    checksum = format(sum(ord(c) * (i + 1) for i, c in enumerate(f"{mount} {pattern}")) % 0x10000, "04x")
+    return "-".join([*words, checksum])
 
 
-def _answers() -> dict[str, Any]:
-    found: dict[str, Any] = {
-        "200": {"description": "Done.", "content": {"application/json": {"schema": _ref("Answer")}}},
-        "204": {"description": "Done; there is nothing to answer."},
+def _responses() -> dict[str, Any]:
+    result: dict[str, Any] = {
+        "200": {"description": "Success.", "content": {"application/json": {"schema": _ref("Answer")}}},
+        "204": {"description": "Success, with no response body."},
     }
     for code, text in _ERRORS.items():
-        found[code] = {"description": text, "content": {"application/json": {"schema": _ref("Errors")}}}
-    return found
+        result[code] = {"description": text, "content": {"application/json": {"schema": _ref("Errors")}}}
+    return result
 
 
 def _ref(name: str) -> dict[str, str]:
     return {"$ref": f"#/components/schemas/{name}"}
 
 
-_ANSWER = {
+_RESPONSE_SCHEMA = {
     "type": "object",
     "properties": {
         "request_id": {"type": "string"},
@@ -187,4 +187,4 @@ _ANSWER = {
     },
 }
 
-_REFUSAL = {"type": "object", "properties": {"errors": {"type": "array", "items": {"type": "string"}}}}
+_ERROR_SCHEMA = {"type": "object", "properties": {"errors": {"type": "array", "items": {"type": "string"}}}}

@@ -1,7 +1,4 @@
-"""What an engine's declarations say, for people and for programs: the help of a path. Pure.
-
-Nothing is written for it beyond the declarations themselves.
-"""
+"""Generates path help, as text and as structured data, from an engine's declarations."""
 
 from __future__ import annotations
 
@@ -17,12 +14,12 @@ _WIDTH = 80
 
 
 def engine_help(engine: Engine) -> str:
-    """What an engine is: its `help`, or nothing when it does not say."""
+    """Return an engine's `help`, or "" if it has none."""
     return str(getattr(engine, "help", ""))
 
 
 def described(spec: PathSpec) -> dict[str, Any]:
-    """A path as data."""
+    """Return the description of a path as structured data."""
     return {
         "pattern": spec.pattern,
         "help": spec.help,
@@ -33,7 +30,7 @@ def described(spec: PathSpec) -> dict[str, Any]:
                 "capabilities": capabilities(spec, operation),
                 "writes": operation.writes or declared.writes,
                 "takes_other_members": declared.free_form,
-                "members": {name: _member(field) for name, field in declared.fields.items()},
+                "members": {name: _describe_field(field) for name, field in declared.fields.items()},
             }
             for operation, declared in spec.operations.items()
         },
@@ -41,7 +38,7 @@ def described(spec: PathSpec) -> dict[str, Any]:
 
 
 def capabilities(spec: PathSpec, operation: Operation) -> list[str]:
-    """What a policy must give on a path for an operation; none for a path that is open whatever the policies."""
+    """Return the capabilities that an operation requires; empty if the path is not subject to policies."""
     declared = spec.operations.get(operation)
     if declared is not None and declared.action is not None:
         if declared.action.guard is not Guard.TOKEN:
@@ -59,11 +56,11 @@ def capabilities(spec: PathSpec, operation: Operation) -> list[str]:
 
 
 def path_text(path: str, specs: Sequence[PathSpec]) -> str:
-    """The help of the paths that match a request's, for people."""
+    """Return the help text for the declared paths that match a request path."""
     parts = [f"Request:  {path}"]
     for spec in specs:
-        parts.append(f"Matches:  {spec.pattern or '(the mount itself)'}\n\n{_wrapped(spec.help, '')}")
-        captures = [f"    {name}\n{_wrapped(text, ' ' * 8)}" for name, text in spec.captures.items()]
+        parts.append(f"Matches:  {spec.pattern or '(the mount itself)'}\n\n{_wrap(spec.help, '')}")
+        captures = [f"    {name}\n{_wrap(text, ' ' * 8)}" for name, text in spec.captures.items()]
         if captures:
             parts.append("## CAPTURES\n\n" + "\n\n".join(captures))
         parts += [_operation_text(spec, operation, declared) for operation, declared in spec.operations.items()]
@@ -71,24 +68,24 @@ def path_text(path: str, specs: Sequence[PathSpec]) -> str:
 
 
 def mount_text(mount: str, engine: Engine, paths: Sequence[PathSpec]) -> str:
-    """The help of a mount, for people: what it is and the paths that it has."""
-    head = f"## MOUNT\n\n    {mount}\n{_wrapped(engine_help(engine) or f'An engine of type {engine.type}.', ' ' * 8)}"
-    shown = [
-        f"    {spec.pattern or '(the mount itself)'}  [{', '.join(spec.operations)}]\n{_wrapped(spec.help, ' ' * 8)}"
+    """Return the help text for a mount: its description and its paths."""
+    head = f"## MOUNT\n\n    {mount}\n{_wrap(engine_help(engine) or f'An engine of type {engine.type}.', ' ' * 8)}"
+    sections = [
+        f"    {spec.pattern or '(the mount itself)'}  [{', '.join(spec.operations)}]\n{_wrap(spec.help, ' ' * 8)}"
         for spec in paths
     ]
-    return f"{head}\n\n## PATHS\n\n" + "\n\n".join(shown)
+    return f"{head}\n\n## PATHS\n\n" + "\n\n".join(sections)
 
 
 def _operation_text(spec: PathSpec, operation: Operation, declared: OperationSpec) -> str:
     needs = ", ".join(capabilities(spec, operation)) or "no token"
-    text = f"## {operation.value.upper()}  (needs {needs})\n\n{_wrapped(declared.help, ' ' * 4)}"
+    text = f"## {operation.value.upper()}  (needs {needs})\n\n{_wrap(declared.help, ' ' * 4)}"
     for name, field in declared.fields.items():
-        text += f"\n\n    {name} ({_form(field)})\n{_wrapped(_said(field), ' ' * 8)}"
-    return text + ("\n\n    Takes any other member, too." if declared.free_form else "")
+        text += f"\n\n    {name} ({_field_summary(field)})\n{_wrap(_field_help(field), ' ' * 8)}"
+    return text + ("\n\n    Also accepts any other parameter." if declared.free_form else "")
 
 
-def _member(field: Field) -> Mapping[str, Any]:
+def _describe_field(field: Field) -> Mapping[str, Any]:
     return {
         "type": field.kind,
         "help": field.help,
@@ -99,26 +96,26 @@ def _member(field: Field) -> Mapping[str, Any]:
     }
 
 
-def _form(field: Field) -> str:
+def _field_summary(field: Field) -> str:
     marks = [field.kind]
     marks += ["required"] if field.required else []
     default = default_of(field)
-    marks += [f"default: {_plain(default)}"] if default not in (None, "", [], {}) else []
+    marks += [f"default: {_format_default(default)}"] if default not in (None, "", [], {}) else []
     marks += ["secret"] if field.secret else []
     marks += ["deprecated"] if field.deprecated else []
     return ", ".join(marks)
 
 
-def _plain(default: Any) -> str:
-    """A default as it is typed."""
+def _format_default(default: Any) -> str:
+    """Format a default value as it would be typed on the command line."""
     if isinstance(default, bool):
         return str(default).lower()
     return ",".join(map(str, default)) if isinstance(default, list) else str(default)
 
 
-def _said(field: Field) -> str:
+def _field_help(field: Field) -> str:
     return field.help + (f" Deprecated: {field.deprecated}" if field.deprecated else "")
 
 
-def _wrapped(text: str, indent: str) -> str:
+def _wrap(text: str, indent: str) -> str:
     return textwrap.fill(text, _WIDTH, initial_indent=indent, subsequent_indent=indent)

@@ -1,7 +1,7 @@
-"""Logical paths as callers send them, and the patterns that engines declare for them. Pure.
+"""Validates request paths and matches them against the patterns that engines declare.
 
-A path is segments separated by "/": no empty segment, no "." or "..", no control character, at most PATH_BYTES_MAX
-bytes of UTF-8. A path that is listed may end in one "/". No message repeats a path.
+A path consists of segments separated by "/". Empty segments, ".", ".." and control characters are invalid, and the
+limit is PATH_BYTES_MAX bytes of UTF-8. A list path may end in one "/". Errors never include the path.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _CAPTURE = re.compile(r"\{([a-z_]+)(\.\.\.)?\}")
 
 
 def split(path: str, operation: Operation) -> tuple[str, ...]:
-    """The checked segments of a request's path. Raises InvalidArgument with the field "path"."""
+    """Validate a request path and return its segments. Raises InvalidArgument for the field "path"."""
     if operation is Operation.LIST:
         path = path.removesuffix("/")
     if not path:
-        raise InvalidArgument("the request names no path: give one, such as a mount and a name", field="path")
+        raise InvalidArgument("the request path is empty: specify a path, such as secret/data/app", field="path")
     if len(path) * 4 > PATH_BYTES_MAX and (size := len(path.encode(errors="surrogatepass"))) > PATH_BYTES_MAX:
         raise InvalidArgument(f"the path has {size} bytes: at most {PATH_BYTES_MAX} are allowed", field="path")
     return tuple(names_of(path))
@@ -30,8 +30,11 @@ def split(path: str, operation: Operation) -> tuple[str, ...]:
 
 @dataclass(frozen=True)
 class Pattern:
-    """A compiled PathSpec pattern. `segments`: a literal, or None for a capture whose name stands in `names`.
-    `rest`: the name that captures the remaining segments; empty when there is none."""
+    """A compiled PathSpec pattern.
+
+    segments: a literal, or None for a capture whose name is in `names`.
+    rest: the name of the capture for the remaining segments, or "".
+    """
 
     segments: tuple[str | None, ...]
     names: tuple[str, ...]
@@ -39,7 +42,7 @@ class Pattern:
 
     @classmethod
     def compile(cls, pattern: str) -> Pattern:
-        """Raises ValueError for a malformed pattern: an engine's mistake, found when the node starts."""
+        """Compile a pattern. Raises ValueError if it is malformed, which is an engine bug detected at startup."""
         segments: list[str | None] = []
         names: list[str] = []
         rest = ""
@@ -55,13 +58,13 @@ class Pattern:
             elif segment and "{" not in segment and "}" not in segment:
                 segments.append(segment)
             else:
-                raise ValueError(f"pattern {pattern!r}: a segment is a literal, {{name}} or {{name...}}")
+                raise ValueError(f"pattern {pattern!r}: a segment must be a literal, {{name}} or {{name...}}")
         if len({*names, rest}) != len(names) + 1:
-            raise ValueError(f"pattern {pattern!r}: two captures have one name")
+            raise ValueError(f"pattern {pattern!r}: two captures have the same name")
         return cls(tuple(segments), tuple(names), rest)
 
     def match(self, path: Sequence[str], operation: Operation) -> Mapping[str, str] | None:
-        """The captures of a path given as segments, or None. The rest may be empty for LIST only."""
+        """Return the captures for a path's segments, or None if it does not match. Only LIST allows an empty rest."""
         fixed = len(self.segments)
         if len(path) < fixed or (len(path) > fixed and not self.rest):
             return None
@@ -79,8 +82,7 @@ class Pattern:
         return fields
 
     def matches_beside(self, path: Sequence[str]) -> bool:
-        """Whether it matches a path of something else than a list that differs from this one in its last segment at
-        most."""
+        """Return whether the pattern matches this non-list path or one of its siblings."""
         fixed = len(self.segments)
         if len(path) < fixed + bool(self.rest) or (len(path) > fixed and not self.rest):
             return False

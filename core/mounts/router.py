@@ -1,7 +1,7 @@
-"""From a path to the handler that serves it: the mount, the engine, the declared path, the operation.
+"""Routes a request path to its mount, engine, declared path and operation.
 
-Two mounts stand outside the table because the core cannot do without them: `sys/` and `auth/token/`. They are engines
-under the same contract; only the place of their storage is fixed.
+System mounts such as `sys/` and `auth/token/` are not in the mount table. They implement the same engine contract, but
+their storage location is fixed.
 """
 
 from __future__ import annotations
@@ -28,13 +28,17 @@ _FALLBACK = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CRE
 
 
 VARIANTS_MAX = 64
-"""How many variants of engines are kept compiled."""
+"""The maximum number of engine variants whose compiled patterns are cached."""
 
 
 @dataclass(frozen=True)
 class SystemMount:
-    """A mount that is always there. path: ends in "/". view_prefix: where its engine's records are, by namespace; one
-    that does not depend on the namespace is in the root only."""
+    """A built-in mount.
+
+    path: ends in "/".
+    view_prefix: the engine's storage prefix, as a function of the namespace. A plain string restricts the mount to the
+        root namespace.
+    """
 
     path: str
     engine: Engine
@@ -43,21 +47,24 @@ class SystemMount:
 
 @dataclass(frozen=True)
 class Paths:
-    """An engine that is its paths and nothing else."""
+    """A minimal engine that consists only of path declarations."""
 
     type: str
     help: str
     specs: Sequence[PathSpec]
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return self.specs
 
 
 @dataclass(frozen=True)
 class MountedEngine:
-    """A mount and what serves it. path: ends in "/". options, description: of one in the mount table. listed: whether
-    every token may see it."""
+    """A mount and its engine.
+
+    path: ends in "/".
+    options, description: from the mount table.
+    listed: whether the mount is visible to every token.
+    """
 
     path: str = field(repr=False)
     engine: Engine
@@ -69,17 +76,16 @@ class MountedEngine:
 
 
 class Route(msgspec.Struct, frozen=True):
-    """What serves a request.
+    """The result of routing a request.
 
-    view_prefix: where the engine's records are.
-    path: relative to the mount.
-    fields: captures of its pattern.
-    data: the members as the operation declares them.
-    ignored: the names of members that were left out.
-    object_key: names what the request is about: the mount and the captures, so that `data/x` and `metadata/x` are one
-        object.
-    mount_path: where the mount is.
-    mount: its entry; None for one outside the table.
+    view_prefix: the engine's storage prefix.
+    path: the path relative to the mount.
+    fields: the captures of the path pattern.
+    data: the parsed parameters.
+    ignored: the names of undeclared parameters that were ignored.
+    object_key: identifies the target by mount and captures, so that `data/x` and `metadata/x` are the same object.
+    mount_path: the path of the mount.
+    mount: the mount table entry; None for a system mount.
     """
 
     spec: OperationSpec
@@ -96,7 +102,7 @@ class Route(msgspec.Struct, frozen=True):
 
     @property
     def mount_type(self) -> str:
-        """The type of the mount, by Vault's name."""
+        """The mount's type, as Vault names it."""
         if self.mount is not None:
             return self.mount.type
         name = self.mount_path.removeprefix(AUTH_PREFIX).partition("/")[0]
@@ -108,8 +114,12 @@ class Route(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class DeclaredAction:
-    """An action that is asked for. members: as it declares them. fields: captures of its path. sudo: whether the
-    policies must give that too."""
+    """A routed action.
+
+    members: its declared parameters.
+    fields: the captures of its path.
+    sudo: whether it requires the sudo capability.
+    """
 
     action: Action
     members: Mapping[str, Field]
@@ -118,7 +128,7 @@ class DeclaredAction:
 
 
 class Router:
-    """Compiles every engine's paths once. methods: the auth methods. Raises ValueError when a path is malformed."""
+    """Matches requests against the engines' compiled paths. Raises ValueError for a malformed declaration."""
 
     def __init__(
         self, engines: Mapping[str, Engine], system: Sequence[SystemMount], methods: Mapping[str, Engine] | None = None
@@ -134,7 +144,7 @@ class Router:
             tuple(m.path.removesuffix("/").split("/")): (m, _compile(m.engine, system=True)) for m in system
         }
         self._system_depths = sorted({len(segments) for segments in self._system}, reverse=True)
-        self._reading = frozenset(
+        self._read_only_segments = frozenset(
             spec.pattern.split("/")[0]
             for patterns in (*self._compiled.values(), *(compiled for _, compiled in self._system.values()))
             for _, spec in patterns
@@ -142,21 +152,21 @@ class Router:
         )
 
     def route(self, table: MountTable, request: Request, scope: Scope = ROOT) -> Route:
-        """The handler of a request, its members read as the operation declares them. scope, table: the request's
-        namespace and its mounts; its path is relative to them.
+        """Route a request and parse its parameters. scope, table: the request's namespace and its mount table.
 
-        Raises NotFound (no mount, or no such path in it), Unimplemented (the path has no such operation, or this build
-        no such engine, or the path is in the root namespace only), FailedPrecondition (the path does not serve what the
-        request needs) and InvalidArgument (a member that is not as the operation declares)."""
+        Raises NotFound (no such mount or path), Unimplemented (an unsupported operation, an engine missing from this
+        node, or a path that exists only in the root namespace), FailedPrecondition (the path does not serve
+        `request.needs`) and InvalidArgument (an invalid parameter).
+        """
         return self.resolve(self.find(table, request.path, request.operation, scope), request)
 
     def resolve(self, found: MatchedPath, request: Request) -> Route:
-        """The handler in what serves a request's path. Raises as `route`."""
+        """Select the operation of a matched path and parse its parameters. Raises the same errors as `route`."""
         if request.needs and request.needs != found.spec.serves:
             raise FailedPrecondition(
-                f"this call is for {request.needs}, and the mount keeps none: ask by path instead (LogicalService,"
-                " `client.logical`, `holdfast read`, `holdfast write`). A mount of the engine kv gets versions by"
-                " `holdfast kv enable-versioning`"
+                f"this call is for {request.needs}, which the mount does not provide: use the generic API"
+                " instead (LogicalService, `client.logical`, `holdfast read`, `holdfast write`). To upgrade a"
+                " KV version 1 mount, run `holdfast kv enable-versioning`"
             )
         operation = _operation(found.spec, request)
         data, ignored = members_of(request, operation.fields, free_form=operation.free_form)
@@ -175,11 +185,11 @@ class Router:
         )
 
     def may_read(self, request: Request) -> bool:
-        """Whether a request may be served as a read: surely not where this says no, whatever is mounted."""
-        return not request.operation.writes or not self._reading.isdisjoint(request.path.split("/"))
+        """Return whether a request might be served as a read. False is certain, whatever is mounted."""
+        return not request.operation.writes or not self._read_only_segments.isdisjoint(request.path.split("/"))
 
     def action(self, request: Request) -> DeclaredAction | None:
-        """What a request asks for, if that is an action; None for everything else, malformed requests among it."""
+        """Return the requested action, or None for any other request, including a malformed one."""
         if not request.path.startswith("sys/"):
             return None
         try:
@@ -192,7 +202,7 @@ class Router:
         return DeclaredAction(operation.action, operation.fields, found.fields, sudo=found.spec.sudo)
 
     def find(self, table: MountTable, path: str, operation: Operation, scope: Scope) -> MatchedPath:
-        """What serves a path, whatever else is wrong with the request. Raises as `route`."""
+        """Match a path, without validating the rest of the request. Raises the same errors as `route`."""
         segments = split(path, operation)
         for depth in self._system_depths:
             if known := self._system.get(segments[:depth]):
@@ -202,7 +212,9 @@ class Router:
         mount_path, stored, below = table.lookup(segments)
         engine = self._engines.get((stored.kind, stored.type))
         if engine is None:
-            raise Unimplemented("this build has no engine of this mount's type: use a build that has it")
+            raise Unimplemented(
+                "this node does not have the plug-in for this mount's type: use a build that includes it"
+            )
         spec, fields = _match(self._patterns(engine, stored.options), below, operation)
         return MatchedPath(spec, fields, below, stored.records(scope), mount_path, stored)
 
@@ -211,14 +223,16 @@ class Router:
         chosen: Engine = engine if variant is None else variant(options)
         if id(chosen) not in self._compiled:
             if len(self._variants) >= VARIANTS_MAX:
-                return _compile(chosen)  # an engine makes them without end
-            self._variants.append(chosen)  # kept, so that its id stays its own
+                return _compile(chosen)  # the engine creates unbounded variants
+            self._variants.append(chosen)  # keep a reference, so that its id() is not reused
             self._compiled[id(chosen)] = _compile(chosen)
         return self._compiled[id(chosen)]
 
     def same_beside(self, route: Route) -> bool:
-        """Whether the same declared path serves every path that differs from this one in its last segment alone, and
-        captures that segment at the end of its last capture. Not for lists."""
+        """Return whether all sibling paths match the same declaration, with the last segment ending the last capture.
+
+        Not valid for lists.
+        """
         if route.mount is None:
             return False
         path = route.path.split("/")
@@ -230,7 +244,7 @@ class Router:
         return False
 
     def mounted(self, table: MountTable, scope: Scope) -> Sequence[MountedEngine]:
-        """Every mount of a namespace that this build has an engine for, with what its engine declares."""
+        """Return the mounts of a namespace whose engines this node has, with their declared paths."""
         found = [
             MountedEngine(mount.path, mount.engine, "system", [spec for _, spec in patterns])
             for mount, patterns in self._system.values()
@@ -239,15 +253,15 @@ class Router:
         for path, stored in table.mounts.items():
             if (engine := self._engines.get((stored.kind, stored.type))) is not None:
                 specs = [spec for _, spec in self._patterns(engine, stored.options)]
-                shown = stored.description, stored.options, stored.config.listing_visibility == "unauth"
-                found.append(MountedEngine(path, engine, stored.kind.value, specs, *shown))
+                details = stored.description, stored.options, stored.config.listing_visibility == "unauth"
+                found.append(MountedEngine(path, engine, stored.kind.value, specs, *details))
         return found
 
 
 def members_of(
     request: Request, declared: Mapping[str, Field], *, free_form: bool = False
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """A request's members as they are declared, and the names of those that are left out. Raises InvalidArgument."""
+    """Return a request's parsed parameters and the names of the ignored ones. Raises InvalidArgument."""
     data, ignored = request.data, tuple[str, ...]()
     if request.lenient and not free_form:
         data, ignored = declared_only(data, declared, path=request.path)
@@ -255,7 +269,7 @@ def members_of(
 
 
 class MatchedPath(msgspec.Struct, frozen=True):
-    """What serves a path. See Route."""
+    """A path matched to its declaration. The fields mean the same as in Route."""
 
     spec: PathSpec
     fields: Mapping[str, str]
@@ -272,7 +286,7 @@ def _prefix(mount: SystemMount, scope: Scope) -> str:
     if callable(mount.view_prefix):
         return mount.view_prefix(scope)
     if not scope.is_root:
-        raise Unimplemented("this path is in the root namespace only: send the request without a namespace")
+        raise Unimplemented("this path exists in the root namespace only: send the request without a namespace")
     return mount.view_prefix
 
 
@@ -286,7 +300,8 @@ def _compile(engine: Engine, *, system: bool = False) -> _Patterns:
         for _, spec in patterns
     ):
         raise ValueError(
-            f"engine {engine.type!r} asks for what is for the core's own only: tree, own, every_token or an action"
+            f"engine {engine.type!r} uses a feature that is reserved for the core's own engines: tree, own,"
+            " every_token or an action"
         )
     return patterns
 
@@ -296,7 +311,9 @@ def _match(patterns: _Patterns, path: Sequence[str], operation: Operation) -> tu
         fields = pattern.match(path, operation)
         if fields is not None:
             return spec, fields
-    raise NotFound("the mount has no such path: see the paths that its engine documents", details=NO_ROUTE)
+    raise NotFound(
+        "the mount has no such path: see `holdfast path-help` for the paths that it supports", details=NO_ROUTE
+    )
 
 
 def _operation(spec: PathSpec, request: Request) -> OperationSpec:
@@ -304,5 +321,5 @@ def _operation(spec: PathSpec, request: Request) -> OperationSpec:
     operation = spec.operations.get(asked) or spec.operations.get(_FALLBACK.get(asked, asked))
     if operation is None:
         known = ", ".join(sorted(known.value for known in spec.operations))
-        raise Unimplemented(f"this path has no operation {asked.value!r}: it has {known}")
+        raise Unimplemented(f"this path has no operation {asked.value!r}: it supports {known}")
     return operation

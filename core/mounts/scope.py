@@ -1,10 +1,8 @@
-"""Scopes: where in the tree a namespace keeps what the core stores for it. Pure.
+"""Scopes: the storage prefixes of a namespace.
 
-The root namespace keeps it under `shared/core/`, `shared/mount/` and `local/`, local mounts in `local/mount/`; every
-other one under the same names below `shared/ns/<uuid>/` and `local/ns/<uuid>/`, so that removing a namespace is
-removing two prefixes. Whatever
-belongs to a namespace (mounts, policies, tokens, identity, leases, quotas) asks its scope where it stands and knows no
-prefix itself.
+The root namespace uses `shared/core/`, `shared/mount/` and `local/` (local mounts: `local/mount/`). Other namespaces
+use the same names below `shared/ns/<uuid>/` and `local/ns/<uuid>/`, so deleting a namespace deletes two prefixes. Code
+that stores per-namespace data gets its prefix from the scope and never builds one itself.
 """
 
 from __future__ import annotations
@@ -14,13 +12,17 @@ from dataclasses import dataclass
 ROOT_ID = "root"
 
 LOCAL_NAMESPACES = "local/ns"
-"""Where namespaces other than the root keep what is of one cluster, each under its uuid."""
+"""The prefix of the unreplicated data of non-root namespaces, each under its UUID."""
 
 
 @dataclass(frozen=True)
 class Scope:
-    """A namespace. id: what its tokens end in. uuid: names its part of the tree; empty for the root. path: from the
-    root, every segment followed by "/"; empty for the root."""
+    """A namespace.
+
+    id: the suffix of its tokens.
+    uuid: names its storage prefixes; empty for the root.
+    path: its full path, with "/" after each segment; empty for the root.
+    """
 
     id: str
     uuid: str
@@ -28,30 +30,30 @@ class Scope:
 
     @property
     def is_root(self) -> bool:
-        """Whether it is the namespace that contains all others."""
+        """Whether this is the root namespace."""
         return not self.uuid
 
     def shared(self, name: str = "") -> str:
-        """Where a part of the core keeps what goes to other clusters, too; without a name, where all parts do."""
+        """Return the prefix of a subsystem's replicated data or, without a name, the parent of all such prefixes."""
         base = f"{self._shared}/core"
         return f"{base}/{name}" if name else base
 
     def local(self, name: str) -> str:
-        """Where a part of the core keeps what belongs to this cluster only."""
+        """Return the prefix of a subsystem's cluster-local data."""
         return f"local/{name}" if self.is_root else f"{LOCAL_NAMESPACES}/{self.uuid}/{name}"
 
     def mount(self, uuid: str) -> str:
-        """Where a mount keeps its records; see `Mount.records` for one that is local."""
+        """Return the prefix of a replicated mount. `Mount.records` also handles local mounts."""
         return f"{self._shared}/mount/{uuid}"
 
     @property
     def everything(self) -> tuple[str, ...]:
-        """The prefixes of all that belongs to a namespace other than the root, which removing it removes."""
+        """All storage prefixes of a non-root namespace."""
         assert not self.is_root, "the root namespace is never removed"
         return f"shared/ns/{self.uuid}", f"{LOCAL_NAMESPACES}/{self.uuid}"
 
     def contains(self, other: Scope) -> bool:
-        """Whether the other one is this one or below it."""
+        """Return whether `other` is this namespace or one of its descendants."""
         return other.path.startswith(self.path)
 
     @property
@@ -59,13 +61,13 @@ class Scope:
         return "shared" if self.is_root else f"shared/ns/{self.uuid}"
 
     def __repr__(self) -> str:
-        return f"<Scope {self.id}>"  # a path is the tenant's
+        return f"<Scope {self.id}>"  # the path is tenant data
 
 
 ROOT = Scope(ROOT_ID, "", "")
 
 
 def scope_of_local(prefix: str) -> Scope:
-    """The namespace that has a prefix given by `Scope.local`; its path and id do not follow from that."""
+    """Return the scope that owns a prefix from `Scope.local`. Only its UUID is set."""
     names = prefix.split("/")
     return Scope("", names[2], "") if names[1] == "ns" else ROOT

@@ -1,4 +1,4 @@
-"""The engines that the core brings itself: `sys/`, `auth/token/` and `identity/`, under the same contract as others."""
+"""The built-in mounts: `sys/`, `sys/tools/`, `cubbyhole/`, `auth/token/` and `identity/`."""
 
 from __future__ import annotations
 
@@ -17,20 +17,19 @@ from holdfast.core.tokens.engine import TokenEngine
 
 
 class ToolsEngine:
-    """`sys/tools/`: random bytes and hashes, for scripts on machines that have neither. Nothing is stored."""
+    """Serves `sys/tools/`: random bytes and hashes. It stores nothing."""
 
     type = "tools"
-    help = "Random bytes and hashes."
+    help = "Generate random bytes and compute hashes."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return TOOL_PATHS
 
 
 def system_mounts(
     engines: Mapping[str, Engine], methods: Mapping[str, Engine], batch: BatchTokens
 ) -> Sequence[SystemMount]:
-    """What is always mounted. engines, methods: what can be enabled, by type."""
+    """Return the built-in mounts. engines, methods: the available plug-ins, by type."""
     return [
         SystemMount("sys/", MountsEngine(engines, methods), Scope.shared),
         SystemMount("cubbyhole/", CubbyholeEngine(), cubbyhole_prefix),

@@ -1,8 +1,8 @@
-"""The mount table: which engine serves which paths, and where in the tree each mount keeps its records.
+"""The mount table: which engine serves each path, and where each mount stores its data.
 
-Stored whole under one record a namespace, `shared/core/mounts` for the root. Every mount owns `shared/mount/<uuid>/`
-(see `scope.py` for other namespaces): moving a mount changes its path and nothing it stores, and a mount made anew
-under an old path sees nothing of the old one.
+Each namespace's table is one record (`shared/core/mounts` for the root). A mount stores its data under its UUID
+(`shared/mount/<uuid>/`; see `scope.py` for other namespaces), so moving it does not touch its data, and a new mount at
+an old path starts empty.
 """
 
 from __future__ import annotations
@@ -19,27 +19,27 @@ from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
 MOUNTS_NAME = "mounts"
-"""The name of the record in what a scope shares."""
+"""The name of the table's record below `Scope.shared()`."""
 
 NO_ROUTE = {"missing": "route"}
-"""The details of a NotFound that says that nothing serves a path, and not that nothing is stored there."""
+"""The details that distinguish a NotFound for an unknown route from one for missing data."""
 
 LOCAL_MOUNTS = "mount"
-"""Where local mounts keep their records, in what a scope keeps for this cluster."""
+"""The parent of the data of local mounts, below `Scope.local`."""
 
 AUTH_PREFIX = "auth/"
-"""What the paths of auth methods begin with; no secret engine's does."""
+"""The path prefix of auth methods. Secrets engines cannot use it."""
 
 
 class Kind(enum.StrEnum):
-    """What a mount is."""
+    """Whether a mount is a secrets engine or an auth method."""
 
     SECRET = "secret"  # noqa: S105  (a kind of mount)
     AUTH = "auth"
 
 
 class MountConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """How a mount is tuned (see `tuning.py`). Durations are in seconds; 0 stands for the system's."""
+    """A mount's tuning settings (see `tuning.py`). Durations are in seconds; 0 means the system default."""
 
     default_lease_ttl_s: int = 0
     max_lease_ttl_s: int = 0
@@ -52,8 +52,11 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True):
-    """One mount. `created`: RFC 3339, UTC. local: clusters that replicate to each other have the mount, and each has
-    records of its own there."""
+    """A mount table entry.
+
+    created: RFC 3339, UTC.
+    local: the mount exists on all replicated clusters, but each has its own data.
+    """
 
     type: str
     uuid: str
@@ -65,12 +68,12 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     local: bool = False
 
     def records(self, scope: Scope) -> str:
-        """Where it keeps them, in its namespace."""
+        """Return the mount's storage prefix in its namespace."""
         return scope.local(f"{LOCAL_MOUNTS}/{self.uuid}") if self.local else scope.mount(self.uuid)
 
     @property
     def accessor(self) -> str:
-        """Names the mount wherever it is moved, as Vault's: "kv_1a2b3c4d", "auth_userpass_1a2b3c4d"."""
+        """The identifier that survives moves, in Vault's format: "kv_1a2b3c4d" or "auth_userpass_1a2b3c4d"."""
         return f"{'auth_' if self.kind is Kind.AUTH else ''}{self.type}_{self.uuid[:8]}"
 
 
@@ -81,8 +84,11 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MountTable:
-    """Mounts by path; a path ends in "/". dropping: where records of disabled mounts are that are not removed yet.
-    auth_uuids: the ids of the auth methods."""
+    """The mounts of a namespace, by path. Paths end in "/".
+
+    dropping: the storage prefixes of disabled mounts that await garbage collection.
+    auth_uuids: the UUIDs of the enabled auth methods.
+    """
 
     def __init__(self, mounts: Mapping[str, Mount], dropping: Sequence[str] = ()) -> None:
         self._mounts = dict(mounts)
@@ -92,28 +98,29 @@ class MountTable:
 
     @property
     def mounts(self) -> Mapping[str, Mount]:
-        """Every mount by its path."""
+        """All mounts, by path."""
         return self._mounts
 
     def lookup(self, path: Sequence[str]) -> tuple[str, Mount, Sequence[str]]:
-        """The mount with the longest path that `path` begins with: (its path, itself, the segments below it).
+        """Find the mount with the longest matching prefix. Return its path, its entry and the remaining segments.
 
-        Raises NotFound when no mount serves the path."""
+        Raises NotFound if no mount serves the path.
+        """
         for length in range(len(path), 0, -1):
-            found = self._by_segments.get(tuple(path[:length]))
-            if found is not None:
-                return found, self._mounts[found], path[length:]
+            mount_path = self._by_segments.get(tuple(path[:length]))
+            if mount_path is not None:
+                return mount_path, self._mounts[mount_path], path[length:]
         if path and f"{path[0]}/" == AUTH_PREFIX:
             raise NotFound("no auth method is enabled at this path: see `holdfast auth list`", details=NO_ROUTE)
         raise NotFound("no mount serves this path: see `holdfast secrets list`", details=NO_ROUTE)
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Return the stored form."""
         return msgspec.msgpack.encode(_Table(format=FORMAT, mounts=self._mounts, dropping=self.dropping))
 
     @classmethod
     def decode(cls, record: bytes | None) -> MountTable:
-        """The table in the record of a namespace. Raises Corruption when there is none, or it is none of ours."""
+        """Decode a namespace's table. Raises Corruption if the record is missing or invalid."""
         if record is None:
             raise Corruption("the mount table is missing from an initialised cluster: restore it from a snapshot")
         table = decode_record(record, _Table, "the mount table's record")
@@ -121,8 +128,10 @@ class MountTable:
 
 
 async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
-    """The mounts of a namespace as of a transaction: a mount cannot be removed under a write in flight. Raises
-    Corruption when the root namespace has no table, and NotFound when another namespace has none."""
+    """Read a namespace's mount table in a transaction, so that disabling a mount conflicts with writes in flight.
+
+    If the table is missing, raises Corruption for the root namespace and NotFound for any other.
+    """
     return await txn.parsed(scope.shared(MOUNTS_NAME), MountTable.decode if scope.is_root else _decode_if_replicated)
 
 
@@ -146,7 +155,7 @@ def new_mount(
     kind: Kind = Kind.SECRET,
     local: bool = False,
 ) -> Mount:
-    """A mount of an engine type under a storage prefix of its own. `created`: RFC 3339."""
+    """Return a mount entry with a new UUID. created: RFC 3339."""
     uuid = str(UUID(bytes=random_bytes(16), version=4))
     return Mount(
         type=engine, uuid=uuid, created=created, options=dict(options), description=description, kind=kind, local=local

@@ -1,7 +1,7 @@
-"""How a mount is tuned: the members that set it, what they come to, how it is shown. Pure. The meanings are Vault's.
+"""Mount tuning parameters, with the same meanings as in Vault.
 
-Where each setting is in force: TTLs where leases are registered and logins get their tokens, token types where logins
-do, audit keys in the entries of a request, listing visibility in `sys/internal/ui/mounts`.
+TTLs apply when leases and tokens are issued, the token type at login, the audit keys in audit entries, and the listing
+visibility in `sys/internal/ui/mounts`.
 """
 
 from __future__ import annotations
@@ -23,39 +23,49 @@ KEYS_MAX = 100
 
 @dataclass(frozen=True, kw_only=True)
 class Ttl(Duration):
-    """A duration, or "system" (or 0) for the system's. An empty text leaves it as it is: Vault's command sends one when
-    it changes something else."""
+    """A duration, or "system" or 0 for the system default.
+
+    An empty string leaves the setting unchanged, because Vault's CLI sends one when it tunes something else.
+    """
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: seconds, 0 for the system's."""
+        """Return seconds, 0 for the system default, or None for no change."""
         if value == "":
             return None
         return 0 if value == "system" else super().read(value, name)
 
 
 CONFIG: Mapping[str, Field] = {
-    "default_lease_ttl": Ttl('How long leases and tokens of this mount live; "system" for the system\'s.'),
-    "max_lease_ttl": Ttl('How long they may live, renewed or not; "system" for the system\'s.'),
+    "default_lease_ttl": Ttl('Default TTL of this mount\'s leases and tokens, or "system" for the system default.'),
+    "max_lease_ttl": Ttl(
+        'Maximum TTL of this mount\'s leases and tokens, including renewals, or "system" for the system maximum.'
+    ),
     "listing_visibility": Text(
-        'Whether the mount is shown to every token ("unauth") or to those that may use it ("hidden").',
+        'List the mount for every token ("unauth"), or only for tokens with access to it ("hidden").',
         choices=VISIBILITIES,
         default=None,
     ),
     "audit_non_hmac_request_keys": Texts(
-        "Members of requests that stand in the audit log as they are.", count_max=KEYS_MAX, default=None
+        "Request parameters that the audit log records in plaintext instead of as HMACs.",
+        count_max=KEYS_MAX,
+        default=None,
     ),
     "audit_non_hmac_response_keys": Texts(
-        "Members of answers that stand in the audit log as they are.", count_max=KEYS_MAX, default=None
+        "Response fields that the audit log records in plaintext instead of as HMACs.", count_max=KEYS_MAX, default=None
     ),
     "token_type": Text(
-        "Which tokens logins give: a type, or the default where the method does not say. For auth methods.",
+        "Type of the tokens that logins issue. A default-* value lets the role override it. For auth methods only.",
         choices=TOKEN_TYPES,
         default=None,
     ),
     "passthrough_request_headers": Texts(
-        "Taken for Vault's clients: engines get the headers that they need.", count_max=KEYS_MAX, default=None
+        "Accepted for Vault compatibility; has no effect. Engines receive the headers that they need.",
+        count_max=KEYS_MAX,
+        default=None,
     ),
-    "allowed_response_headers": Texts("Taken for them, too.", count_max=KEYS_MAX, default=None),
+    "allowed_response_headers": Texts(
+        "Accepted for Vault compatibility; has no effect.", count_max=KEYS_MAX, default=None
+    ),
 }
 
 _LISTS = [name for name, field in CONFIG.items() if isinstance(field, Texts)]
@@ -64,25 +74,28 @@ _STORED = {"default_lease_ttl": "default_lease_ttl_s", "max_lease_ttl": "max_lea
 
 
 def tuned(config: MountConfig, data: Mapping[str, Any], kind: Kind, system_s: int) -> MountConfig:
-    """The settings after those that are given are changed. system_s: the longest TTL where a mount does not say.
+    """Return the settings with the given parameters applied. Raises InvalidArgument.
 
-    Raises InvalidArgument naming the member."""
-    given = {_STORED.get(name, name): data[name] for name in CONFIG if data.get(name) is not None}
-    if given.get("token_type") and kind is not Kind.AUTH:
-        raise InvalidArgument("token_type is for auth methods: a secret engine gives no tokens", field="token_type")
-    changed: MountConfig = msgspec.structs.replace(config, **given)
+    system_s: the system's maximum TTL.
+    """
+    changes = {_STORED.get(name, name): data[name] for name in CONFIG if data.get(name) is not None}
+    if changes.get("token_type") and kind is not Kind.AUTH:
+        raise InvalidArgument(
+            "token_type is for auth methods only: secrets engines do not issue tokens", field="token_type"
+        )
+    changed: MountConfig = msgspec.structs.replace(config, **changes)
     longest_s = changed.max_lease_ttl_s or system_s
     if changed.default_lease_ttl_s > longest_s:
         raise InvalidArgument(
-            f"default_lease_ttl is above max_lease_ttl, which is {longest_s} s: raise that one too",
+            f"default_lease_ttl exceeds max_lease_ttl, which is {longest_s} s: raise max_lease_ttl too",
             field="default_lease_ttl",
         )
     return changed
 
 
 def shown(config: MountConfig) -> dict[str, Any]:
-    """The settings as `sys/mounts` shows them; 0 stands for the system's TTL."""
-    found: dict[str, Any] = {
+    """Return the settings as `sys/mounts` reports them. A TTL of 0 means the system default."""
+    settings: dict[str, Any] = {
         "default_lease_ttl": config.default_lease_ttl_s,
         "max_lease_ttl": config.max_lease_ttl_s,
         "force_no_cache": False,
@@ -90,12 +103,12 @@ def shown(config: MountConfig) -> dict[str, Any]:
     }
     for name in _LISTS:
         if keys := getattr(config, name):
-            found[name] = list(keys)
-    return found | ({"token_type": config.token_type} if config.token_type else {})
+            settings[name] = list(keys)
+    return settings | ({"token_type": config.token_type} if config.token_type else {})
 
 
 def in_force(config: MountConfig, system_s: int) -> dict[str, Any]:
-    """The settings as `tune` shows them, with the TTLs that count."""
+    """Return the settings as `tune` reports them, with the effective TTLs."""
     return shown(config) | {
         "default_lease_ttl": config.default_lease_ttl_s or min(system_s, config.max_lease_ttl_s or system_s),
         "max_lease_ttl": config.max_lease_ttl_s or system_s,

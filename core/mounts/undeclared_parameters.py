@@ -1,4 +1,4 @@
-"""Members that Vault's clients send and an operation does not declare: left out, named, or refused. Pure."""
+"""Handles parameters that Vault clients send but an operation does not declare: ignore, warn or reject."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.core.plugin.fields import Field, Object, stands_in
 from holdfast.proto.errors import InvalidArgument
 
-_NEVER_LEFT_OUT = frozenset(
+_UNSAFE_TO_IGNORE = frozenset(
     (
         "allowed_entity_aliases", "backup", "bound_instance_group", "bound_region",
         "bound_service_account_namespace_selector", "bound_zone", "client_tls_cert", "client_tls_key",
@@ -23,31 +23,34 @@ _NEVER_LEFT_OUT = frozenset(
         "username_as_alias",
     )
 )  # fmt: skip
-"""Members of Vault's that Holdfast does not have everywhere, and without which a request would do something else: give
-away keys that were to be encrypted, or drop a restriction."""
+"""Vault parameters that Holdfast does not support on every path and that are unsafe to ignore: doing so could return
+keys unencrypted or drop a restriction.
+"""
 
 
 def declared_only(
     data: Mapping[str, Any], declared: Mapping[str, Field], *, path: str = "", within: str = ""
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """The members that are declared, and the names of those that are not and ask for something; of objects with
-    declared members as well. For clients of Vault, which refuses none. Raises InvalidArgument for one that Vault would
-    not leave out either, since it means something there."""
-    known, others = dict[str, Any](), list[str]()
+    """Return the declared parameters and the names of non-empty undeclared ones, including those of nested objects.
+
+    Vault ignores unknown parameters, and its clients rely on that. Raises InvalidArgument for a parameter that is
+    unsafe to ignore.
+    """
+    accepted, ignored = dict[str, Any](), list[str]()
     for name, value in data.items():
         field = declared.get(name)
         if field is None:
             if value and not stands_in(path, value):
-                if name in _NEVER_LEFT_OUT:
+                if name in _UNSAFE_TO_IGNORE:
                     raise InvalidArgument(
-                        f"Holdfast does not have {name} here, and does not leave it out, since it matters in Vault:"
-                        " send the request without it if it need not hold",
+                        f"Holdfast does not support {name} on this path, and ignoring it would change the"
+                        " meaning of the request: remove the parameter if you do not need it",
                         field=within + name,
                     )
-                others.append(within + name)
+                ignored.append(within + name)
             continue
         if isinstance(field, Object) and field.members is not None and isinstance(value, dict):
-            value, more = declared_only(value, field.members, path=path, within=f"{within}{name}.")
-            others += more
-        known[name] = value
-    return known, tuple(others)
+            value, nested = declared_only(value, field.members, path=path, within=f"{within}{name}.")
+            ignored += nested
+        accepted[name] = value
+    return accepted, tuple(ignored)

@@ -1,4 +1,4 @@
-"""Namespaces: parts of the cluster with mounts, policies and tokens of their own. See DESIGN.md in `core/`."""
+"""Namespaces: isolated tenants with their own mounts, policies and tokens. See `core/DESIGN.md`."""
 
 from holdfast.core.namespaces.table import Namespaces, Place, canonical
 

@@ -1,4 +1,4 @@
-"""What every namespace begins with, the root among them."""
+"""The initial data of every namespace, including the root."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ from holdfast.storage.transaction import Transaction
 
 
 def begin(txn: Transaction, scope: Scope, mounts: Mapping[str, Mount], random_bytes: Callable[[int], bytes]) -> None:
-    """Have a mount table and a token salt of its own stored."""
+    """Store a namespace's initial mount table and token salt."""
     txn.put(scope.shared(MOUNTS_NAME), MountTable(mounts).encode())
     tokens.create_salt(txn.view(tokens.tokens_prefix(scope)), random_bytes)

@@ -1,9 +1,7 @@
-"""`sys/namespaces`: making, reading, changing and removing the namespaces in the one that is asked. The meanings are
-Vault's and OpenBao's.
+"""`sys/namespaces`: create, read, patch and delete child namespaces, as in Vault and OpenBao.
 
-Removing takes the namespace out of the table, so that nothing of it is served and no write under way reaches it from
-that moment on, and notes its two prefixes; `background/garbage_collection.py` removes what is below them a page at a
-time.
+Deleting removes the namespace from the table, which immediately stops its requests and writes in flight.
+`background/garbage_collection.py` deletes the data under its two prefixes later.
 """
 
 from __future__ import annotations
@@ -38,12 +36,12 @@ from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgu
 from holdfast.storage.transaction import Transaction
 
 RESERVED = ("root", "sys", "auth", "audit", "cubbyhole", "identity", "api-lock")
-"""What no namespace is called."""
+"""Names that a namespace cannot have."""
 
 METADATA_KEYS_MAX = 64
 
 METADATA_BYTES_MAX = 2048
-"""How much may be noted about one namespace, names and values together."""
+"""The maximum size of a namespace's custom metadata, keys and values together."""
 
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]*")
 
@@ -53,55 +51,63 @@ _ID_CHARS = 6
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Notes(Object):
-    """Strings by name; null takes one away."""
+class _MetadataPatch(Object):
+    """A map of strings, in which null removes a key."""
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a dict of str or None."""
-        notes = super().read(value, name)
-        if not all(note is None or isinstance(note, str) for note in notes.values()):
-            raise InvalidArgument(f"{name} must be strings by name", field=name)
-        return notes
+        """Return a dict whose values are strings or None."""
+        metadata = super().read(value, name)
+        if not all(item is None or isinstance(item, str) for item in metadata.values()):
+            raise InvalidArgument(f"{name} must be a map of strings", field=name)
+        return metadata
 
     def schema(self) -> dict[str, Any]:
         return {"type": "object", "additionalProperties": {"type": ["string", "null"]}}
 
 
-_METADATA: Mapping[str, Field] = {"custom_metadata": _Notes("Strings by name, for people.")}
+_METADATA: Mapping[str, Field] = {
+    "custom_metadata": _MetadataPatch("Custom metadata of the namespace, as string key-value pairs.")
+}
 
 
 def namespace_mounts() -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
+    """Return the system mounts to add to the router."""
     return [SystemMount("sys/namespaces/", NamespacesEngine(), lambda scope: scope.shared("namespace"))]
 
 
 class NamespacesEngine:
-    """See the module. Its view is the whole tree."""
+    """Serves `sys/namespaces`. Its handlers receive the whole storage tree."""
 
-    help = "The namespaces in this one."
+    help = "The child namespaces of the current namespace."
 
     type = "namespaces"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         listing = OperationSpec(
-            _list, "List the namespaces in this one.", {"recursive": Boolean("With those below them.", default=False)}
+            _list,
+            "List the child namespaces.",
+            {"recursive": Boolean("Include all descendant namespaces.", default=False)},
         )
         return (
-            PathSpec("", {Operation.LIST: listing, Operation.READ: listing}, "The namespaces in this one.", tree=True),
+            PathSpec(
+                "",
+                {Operation.LIST: listing, Operation.READ: listing},
+                "The child namespaces of the current namespace.",
+                tree=True,
+            ),
             *api_lock.paths(),
             PathSpec(
                 "{path...}",
                 {
-                    Operation.READ: OperationSpec(_read, "Read what is known of a namespace."),
-                    Operation.UPDATE: OperationSpec(_create, "Make a namespace.", _METADATA),
+                    Operation.READ: OperationSpec(_read, "Read a namespace."),
+                    Operation.UPDATE: OperationSpec(_create, "Create a namespace.", _METADATA),
                     Operation.PATCH: OperationSpec(
-                        _patch, "Change what is noted about it; null takes a note away.", _METADATA
+                        _patch, "Patch a namespace's custom metadata. A null value removes the key.", _METADATA
                     ),
-                    Operation.DELETE: OperationSpec(_delete, "Remove a namespace and destroy all that is in it."),
+                    Operation.DELETE: OperationSpec(_delete, "Delete a namespace and permanently delete all its data."),
                 },
-                "A namespace in this one.",
-                captures={"path": "Its path, relative to this namespace."},
+                "A child namespace.",
+                captures={"path": "Path of the namespace, relative to the current one."},
                 exists=_exists,
                 tree=True,
             ),
@@ -119,15 +125,15 @@ async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
         and (ctx.data["recursive"] or path.count("/") == ctx.scope.path.count("/") + 1)
     )
     if not paths:
-        raise NotFound("there are no namespaces in this one")
-    keys = {path.removeprefix(ctx.scope.path): await _shown(txn, table, path) for path in paths}
+        raise NotFound("this namespace has no child namespaces")
+    keys = {path.removeprefix(ctx.scope.path): await _to_response(txn, table, path) for path in paths}
     return Response(data={"keys": list(keys), "key_info": keys})
 
 
 async def _read(ctx: HandlerContext, tree: StorageView) -> Response:
     txn = _transaction(tree)
     table = await stored_namespaces(txn)
-    return Response(data=await _shown(txn, table, _existing(ctx, table)))
+    return Response(data=await _to_response(txn, table, _existing(ctx, table)))
 
 
 async def _exists(ctx: HandlerContext, tree: StorageView) -> bool:
@@ -140,41 +146,46 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
     table = await stored_namespaces(txn)
     path = f"{ctx.scope.path}{ctx.fields['path']}/"
     if path in table.by_path:
-        raise AlreadyExists("there is a namespace of this name: choose another, or patch what is noted about it")
+        raise AlreadyExists(
+            "a namespace with this name already exists: choose another name, or use PATCH to change its metadata"
+        )
     parent = await _parent_for(txn, table, path)
     if len(table.by_path) >= NAMESPACES_MAX:
-        raise FailedPrecondition(f"there are {NAMESPACES_MAX} namespaces, the most allowed: delete one first")
-    made = Namespace(
+        raise FailedPrecondition(f"the limit of {NAMESPACES_MAX} namespaces is reached: delete one first")
+    created = Namespace(
         id=_new_id({namespace.id for namespace in table.by_path.values()}, ctx.random_bytes),
         uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
     )
-    about = About(created=rfc3339(ctx.now), custom_metadata=_changed({}, ctx.data["custom_metadata"] or {}))
-    table = Namespaces({**table.by_path, path: made}, table.dropping)
+    about = About(created=rfc3339(ctx.now), custom_metadata=_merge_metadata({}, ctx.data["custom_metadata"] or {}))
+    table = Namespaces({**table.by_path, path: created}, table.dropping)
     txn.put(TABLE_PATH, table.encode())
     txn.put(about_path(path, parent), about.encode())
-    begin(txn, Scope(made.id, made.uuid, path), {}, ctx.random_bytes)
-    return Response(data=await _shown(txn, table, path))
+    begin(txn, Scope(created.id, created.uuid, path), {}, ctx.random_bytes)
+    return Response(data=await _to_response(txn, table, path))
 
 
 async def _parent_for(txn: Transaction, table: Namespaces, path: str) -> Scope:
-    """The namespace that a new one goes into. Raises unless it can."""
+    """Return the parent for a new namespace. Raises if the namespace cannot be created there."""
     *above, name = path.removesuffix("/").split("/")
     if name in RESERVED:
-        raise InvalidArgument(f"a namespace is not called {', '.join(RESERVED)}", field="path")
+        raise InvalidArgument(
+            f"the namespace name is reserved ({', '.join(RESERVED)}): choose another name", field="path"
+        )
     if not _NAME.fullmatch(name) or len(name) > NAME_BYTES_MAX:
         raise InvalidArgument(
-            f"a namespace's name is 1 to {NAME_BYTES_MAX} letters, digits and _ . - and begins with none of . -",
+            f"a namespace name must be 1 to {NAME_BYTES_MAX} letters, digits, '_', '.' or '-', and must not"
+            " begin with '.' or '-'",
             field="path",
         )
     if len(above) >= DEPTH_MAX:
-        raise InvalidArgument(f"namespaces stand at most {DEPTH_MAX} deep in one another", field="path")
+        raise InvalidArgument(f"namespaces can be nested at most {DEPTH_MAX} deep", field="path")
     parent = table.scope("".join(f"{part}/" for part in above))
     if parent is None:
-        raise NotFound("there is no namespace to make it in: make that first")
+        raise NotFound("the parent namespace does not exist: create it first")
     table.check_open(parent)
     mounts = await txn.get(parent.shared(MOUNTS_NAME))
     if mounts is not None and any(taken.split("/")[0] == name for taken in MountTable.decode(mounts).mounts):
-        raise AlreadyExists("a mount's path begins with this name: choose another, or move the mount")
+        raise AlreadyExists("a mount's path begins with this name: choose another name, or move the mount")
     return parent
 
 
@@ -182,37 +193,37 @@ async def _patch(ctx: HandlerContext, tree: StorageView) -> Response:
     txn = _transaction(tree)
     table = await stored_namespaces(txn)
     path = _existing(ctx, table)
-    place = about_path(path, _parent(table, path))
-    about = About.decode(await txn.get(place))
-    changed = _changed(about.custom_metadata, ctx.data["custom_metadata"] or {})
-    txn.put(place, msgspec.structs.replace(about, custom_metadata=changed).encode())
-    return Response(data=await _shown(txn, table, path))
+    record_path = about_path(path, _parent(table, path))
+    about = About.decode(await txn.get(record_path))
+    changed = _merge_metadata(about.custom_metadata, ctx.data["custom_metadata"] or {})
+    txn.put(record_path, msgspec.structs.replace(about, custom_metadata=changed).encode())
+    return Response(data=await _to_response(txn, table, path))
 
 
 async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
     txn = _transaction(tree)
     table = await stored_namespaces(txn)
     scope = table.scope(f"{ctx.scope.path}{ctx.fields['path']}/")
-    if scope is None:  # what is not there is removed already, as Vault has it
+    if scope is None:  # as in Vault, deleting a missing namespace succeeds
         return Response()
     table.check_open(scope)
     if any(path.startswith(scope.path) and path != scope.path for path in table.by_path):
-        raise FailedPrecondition("there are namespaces in this one: delete them first")
-    left = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
-    txn.put(TABLE_PATH, Namespaces(left, (*table.dropping, *scope.everything)).encode())
+        raise FailedPrecondition("the namespace has child namespaces: delete them first")
+    remaining = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
+    txn.put(TABLE_PATH, Namespaces(remaining, (*table.dropping, *scope.everything)).encode())
     txn.delete(about_path(scope.path, _parent(table, scope.path)))
     return Response()
 
 
 def _existing(ctx: HandlerContext, table: Namespaces) -> str:
-    """The path, from the root, of the namespace that a request names. Raises NotFound."""
+    """Return the full path of the namespace that a request targets. Raises NotFound."""
     path = f"{ctx.scope.path}{ctx.fields['path']}/"
     if path not in table.by_path:
-        raise NotFound("there is no such namespace: see `holdfast namespace list`")
+        raise NotFound("no such namespace: see `holdfast namespace list`")
     return path
 
 
-async def _shown(txn: Transaction, table: Namespaces, path: str) -> dict[str, Any]:
+async def _to_response(txn: Transaction, table: Namespaces, path: str) -> dict[str, Any]:
     namespace = table.by_path[path]
     about = About.decode(await txn.get(about_path(path, _parent(table, path))))
     return {
@@ -227,18 +238,18 @@ async def _shown(txn: Transaction, table: Namespaces, path: str) -> dict[str, An
 
 def _parent(table: Namespaces, path: str) -> Scope:
     parent = table.scope("".join(f"{name}/" for name in path.split("/")[:-2]))
-    assert parent is not None, "a namespace is removed after those in it"
+    assert parent is not None, "a namespace is deleted only after its children"
     return parent
 
 
-def _changed(notes: Mapping[str, str], changes: Mapping[str, Any]) -> dict[str, str]:
-    """Notes after a merge patch (RFC 7386)."""
-    changed = {name: value for name, value in {**notes, **changes}.items() if value is not None}
+def _merge_metadata(metadata: Mapping[str, str], changes: Mapping[str, Any]) -> dict[str, str]:
+    """Apply a JSON merge patch (RFC 7386) to custom metadata."""
+    changed = {name: value for name, value in {**metadata, **changes}.items() if value is not None}
     if len(changed) > METADATA_KEYS_MAX or sum(len(k.encode()) + len(v.encode()) for k, v in changed.items()) > (
         METADATA_BYTES_MAX
     ):
         raise InvalidArgument(
-            f"custom_metadata must be at most {METADATA_KEYS_MAX} strings of {METADATA_BYTES_MAX} bytes together",
+            f"custom_metadata must have at most {METADATA_KEYS_MAX} keys and {METADATA_BYTES_MAX} bytes in total",
             field="custom_metadata",
         )
     return changed
@@ -246,9 +257,9 @@ def _changed(notes: Mapping[str, str], changes: Mapping[str, Any]) -> dict[str, 
 
 def _new_id(taken: set[str], random_bytes: Callable[[int], bytes]) -> str:
     while True:
-        made = "".join(_ID_ALPHABET[byte % len(_ID_ALPHABET)] for byte in random_bytes(_ID_CHARS))
-        if made not in taken:
-            return made
+        created = "".join(_ID_ALPHABET[byte % len(_ID_ALPHABET)] for byte in random_bytes(_ID_CHARS))
+        if created not in taken:
+            return created
 
 
 def _transaction(tree: StorageView) -> Transaction:

@@ -1,5 +1,7 @@
-"""What a namespace's parent keeps about it beside the table: `namespace/<name>` in what the parent shares. It is there
-as long as the namespace is, which is how the mounts of the parent know that the name is taken."""
+"""A namespace's metadata record, `namespace/<name>` in its parent's replicated data.
+
+The record exists as long as the namespace does, so the parent's mounts can check that a name is taken.
+"""
 
 from __future__ import annotations
 
@@ -13,31 +15,31 @@ from holdfast.storage.decoding import FORMAT, decode_record
 
 
 class About(msgspec.Struct, frozen=True, kw_only=True):
-    """created: RFC 3339, UTC. custom_metadata: what people note."""
+    """The metadata of a namespace. created: RFC 3339, UTC."""
 
     created: str
     custom_metadata: dict[str, str] = {}
     format: int = FORMAT
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Return the stored form."""
         return msgspec.msgpack.encode(self)
 
     @classmethod
     def decode(cls, record: bytes | None) -> About:
-        """Raises Corruption."""
+        """Decode a stored record. Raises Corruption."""
         if record is None:
-            raise Corruption("what is noted about a namespace is missing: restore this node from its peers")
-        return decode_record(record, cls, "what is noted about a namespace")
+            raise Corruption("a namespace's metadata record is missing: restore this node from its peers")
+        return decode_record(record, cls, "a namespace's metadata record")
 
 
 def name_in_parent(name: str) -> str:
-    """The record's name in what the parent shares."""
+    """Return the record's name below the parent's `Scope.shared()`."""
     return f"namespace/{name}"
 
 
 def about_path(path: str, parent: Scope) -> str:
-    """Where the record of the namespace at a path is."""
+    """Return the storage path of the metadata record for the namespace at `path`."""
     return parent.shared(name_in_parent(path.removeprefix(parent.path).removesuffix("/")))
 
 
@@ -46,7 +48,9 @@ class _Getter(Protocol):
 
 
 async def check_no_namespace(view: _Getter, mount_path: str) -> None:
-    """Raise AlreadyExists when a mount at a path would hide behind a namespace of the same name. view: what the mount's
-    namespace shares."""
+    """Raise AlreadyExists if a child namespace would shadow a mount at this path.
+
+    view: the replicated data of the mount's namespace.
+    """
     if await view.get(name_in_parent(mount_path.split("/")[0])) is not None:
-        raise AlreadyExists("a namespace has the name that this path begins with: choose another path")
+        raise AlreadyExists("the path begins with the name of a child namespace: choose another path")

@@ -1,7 +1,6 @@
-"""Which namespaces there are: one record, `shared/core/namespaces`, that every request reads in its own transaction.
+"""The namespace table: one record, `shared/core/namespaces`, that every request reads in its transaction.
 
-Without the record there is the root only. What people note about a namespace is not in it (see `engine`), so that what
-every request reads stays small.
+Without the record, only the root exists. Custom metadata is stored separately (`records.py`) to keep the table small.
 """
 
 from __future__ import annotations
@@ -21,13 +20,13 @@ TABLE_NAME = "namespaces"
 TABLE_PATH = ROOT.shared(TABLE_NAME)
 
 NAMESPACES_MAX = 1000
-"""How many namespaces there may be beside the root; the table is read with every request."""
+"""The maximum number of non-root namespaces. Every request reads the table."""
 
 DEPTH_MAX = 8
-"""How many namespaces may stand in one another below the root."""
+"""The maximum nesting depth below the root."""
 
 NAME_BYTES_MAX = 64
-"""The longest name of a namespace, in bytes of UTF-8."""
+"""The maximum length of a namespace name, in UTF-8 bytes."""
 
 PATH_BYTES_MAX = DEPTH_MAX * (NAME_BYTES_MAX + 1)
 
@@ -35,7 +34,7 @@ _ONLY_ROOT = (ROOT,)
 
 
 class Namespace(msgspec.Struct, frozen=True, kw_only=True):
-    """One namespace. lock: what the key that unlocks it is checked with; None while it is not locked."""
+    """A namespace table entry. lock: the hash of the unlock key; None if the namespace is not locked."""
 
     id: str
     uuid: str
@@ -49,8 +48,10 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Place(msgspec.Struct, frozen=True):
-    """Where a request belongs: the namespace, and its path relative to that. missing: whether it names a namespace that
-    does not exist; then the scope is the nearest one above."""
+    """A request's namespace and the path relative to it.
+
+    missing: the requested namespace does not exist, and `scope` is its nearest existing ancestor.
+    """
 
     scope: Scope
     path: str
@@ -61,7 +62,7 @@ class Place(msgspec.Struct, frozen=True):
 
 
 class Namespaces:
-    """Namespaces by their path, which ends in "/". dropping: prefixes of removed ones that still hold records."""
+    """Namespaces by path, which ends in "/". dropping: prefixes of deleted namespaces that await garbage collection."""
 
     def __init__(self, namespaces: Mapping[str, Namespace], dropping: Sequence[str] = ()) -> None:
         self.by_path = dict(namespaces)
@@ -69,47 +70,49 @@ class Namespaces:
         self._by_id = {namespace.id: path for path, namespace in self.by_path.items()}
 
     def scope(self, path: str) -> Scope | None:
-        """The namespace at a path; None when there is none."""
+        """Return the namespace at a path, or None."""
         if not path:
             return ROOT
-        found = self.by_path.get(path)
-        return None if found is None else Scope(found.id, found.uuid, path)
+        entry = self.by_path.get(path)
+        return None if entry is None else Scope(entry.id, entry.uuid, path)
 
     def locked(self, path: str) -> bool:
-        """Whether the namespace at a path, or one that it is in, is locked."""
+        """Return whether the namespace at a path, or one of its ancestors, is locked."""
         return any(
-            found.lock is not None
+            entry.lock is not None
             for end, character in enumerate(path, 1)
-            if character == "/" and (found := self.by_path.get(path[:end])) is not None
+            if character == "/" and (entry := self.by_path.get(path[:end])) is not None
         )
 
     def check_open(self, scope: Scope) -> None:
-        """Raise NamespaceLocked when a namespace is locked."""
+        """Raise NamespaceLocked if a namespace or one of its ancestors is locked."""
         if self.locked(scope.path):
             raise NamespaceLocked(
-                "the namespace, or one that it is in, is locked: nothing of it is served until"
-                " `holdfast namespace unlock`, with the key that locking gave or with a root token"
+                "the namespace or one of its parents is locked: run `holdfast namespace unlock` with the"
+                " unlock key or a root token"
             )
 
     def scope_of_token(self, token: str) -> Scope:
-        """The namespace whose token this says it is; the root when it says nothing that is known."""
+        """Return the namespace named by a token's suffix, or the root if the suffix is unknown."""
         path = self._by_id.get(token.rpartition(".")[2])
         return ROOT if path is None else self.scope(path) or ROOT
 
     def locate(self, namespace: str, path: str) -> Place:
-        """The namespace that a request belongs to: the one it names and, as far as its path begins with names of
-        namespaces in there, the last of those. Raises InvalidArgument when the name is malformed."""
+        """Resolve a request's namespace: the named one, extended by any child namespaces at the start of the path.
+
+        Raises InvalidArgument if the name is malformed.
+        """
         if not namespace and not self.by_path:
             return Place(ROOT, path)
         base = canonical(namespace)
         if base and base not in self.by_path:
             names = base.removesuffix("/").split("/")
-            above = next(
-                found
+            ancestor = next(
+                entry
                 for length in range(len(names) - 1, -1, -1)
-                if (found := self.scope("".join(f"{name}/" for name in names[:length]))) is not None
+                if (entry := self.scope("".join(f"{name}/" for name in names[:length]))) is not None
             )
-            return Place(above, base[len(above.path) :] + path, missing=True)
+            return Place(ancestor, base[len(ancestor.path) :] + path, missing=True)
         while self.by_path:
             name, separator, rest = path.partition("/")
             if not separator or not rest or f"{base}{name}/" not in self.by_path:
@@ -120,34 +123,35 @@ class Namespaces:
         return Place(scope, path)
 
     def from_root(self, scope: Scope) -> Sequence[Scope]:
-        """A namespace and those above it, the root first."""
+        """Return a namespace and its ancestors, the root first."""
         if scope.is_root:
             return _ONLY_ROOT
         names = scope.path.split("/")[:-1]
         paths = ("".join(f"{name}/" for name in names[:length]) for length in range(1, len(names) + 1))
-        return [ROOT, *(above for path in paths if (above := self.scope(path)) is not None)]
+        return [ROOT, *(ancestor for path in paths if (ancestor := self.scope(path)) is not None)]
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Return the stored form."""
         return msgspec.msgpack.encode(_Table(format=FORMAT, namespaces=self.by_path, dropping=self.dropping))
 
     @classmethod
     def decode(cls, record: bytes | None) -> Namespaces:
-        """The namespaces in a record; none without one. Raises Corruption."""
-        table = decode_record(record, _Table, "the table of namespaces")
+        """Decode the table; a missing record is an empty table. Raises Corruption."""
+        table = decode_record(record, _Table, "the namespace table")
         return cls({}) if table is None else cls(table.namespaces, table.dropping)
 
 
 def canonical(namespace: str) -> str:
-    """A namespace as callers write it ("a/b", "/a/b/", "root", "") as a path that ends in "/", empty for the root.
+    """Normalize a namespace ("a/b", "/a/b/", "root" or "") to a path that ends in "/", or to "" for the root.
 
-    Raises InvalidArgument with the field "namespace"."""
+    Raises InvalidArgument for the field "namespace".
+    """
     names = namespace.removeprefix("/").removesuffix("/")
     if names in ("", ROOT.id):
         return ""
     if len(names.encode(errors="surrogatepass")) > PATH_BYTES_MAX or names.count("/") >= DEPTH_MAX:
         raise InvalidArgument(
-            f"the namespace is too long or too deep: at most {DEPTH_MAX} names of {NAME_BYTES_MAX} bytes",
+            f"the namespace is too long or too deep: the limit is {DEPTH_MAX} levels of {NAME_BYTES_MAX} bytes each",
             field="namespace",
         )
     try:
@@ -155,11 +159,11 @@ def canonical(namespace: str) -> str:
             check_name(name)
     except InvalidArgument:
         raise InvalidArgument(
-            'the namespace is not a path of names separated by "/"; leave it out for the root', field="namespace"
+            'the namespace must be a path of names separated by "/"; omit it for the root namespace', field="namespace"
         ) from None
     return names + "/"
 
 
 async def stored_namespaces(txn: Transaction) -> Namespaces:
-    """The namespaces as of a transaction. Raises Corruption."""
+    """Read the namespace table in a transaction. Raises Corruption."""
     return await txn.parsed(TABLE_PATH, Namespaces.decode)

@@ -1,4 +1,4 @@
-"""Tokens: who asks. See DESIGN.md in `core/`, "Tokens"."""
+"""Tokens: storage, authentication and the `auth/token/` API. See "Tokens" in `core/DESIGN.md`."""
 
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry
 from holdfast.core.tokens.store import (

@@ -1,10 +1,10 @@
-"""Access keys: tokens whose holders sign their requests, as clients of AWS do, instead of sending the token.
+"""Access keys: tokens whose holders sign requests, as AWS clients do, instead of sending the token.
 
-access-key/<name>   an `AccessKey`, in the token store; <name> is made of the token's hash
+access-key/<name>   an `AccessKey`, in the token store; <name> is derived from the token's hash
 
-A signature is checked with the secret that made it, so this secret is stored, and with it the token that it stands
-for. Both go when the token is revoked, or swept up. A key's id is a prefix, the name, and for a namespace other than
-the root its id: letters and digits only, as clients expect it.
+Verifying a signature requires the secret key, so it is stored together with the token. Both are deleted when the token
+is revoked or swept. An access key ID is alphanumeric, as clients expect: a prefix, the name and, outside the root
+namespace, the namespace ID.
 """
 
 from __future__ import annotations
@@ -28,14 +28,18 @@ from holdfast.storage.transaction import Transaction
 ID_PREFIX = "HFAK"
 
 SECRET_BYTES = 30
-"""40 characters of base64url, as long as AWS's."""
+"""Gives 40 base64url characters, the length of an AWS secret key."""
 
 _ID_CHARS = len(ID_PREFIX) + store.ACCESS_KEY_NAME_CHARS
 
 
 class AccessKey(Redacted, frozen=True, kw_only=True):
-    """secret: what signs. token: what the signed request is done with. period_s: how long a renewal lets it live; 0 for
-    one that ends by itself."""
+    """A stored access key.
+
+    secret: the signing key.
+    token: the token that signed requests use.
+    period_s: the token's renewal period; 0 if it is not periodic.
+    """
 
     secret: str
     token: str
@@ -44,8 +48,11 @@ class AccessKey(Redacted, frozen=True, kw_only=True):
 
 
 class Signer(Redacted, frozen=True, kw_only=True):
-    """Who signed a request. namespace: that of the token, as a request names it. period_s: as of an AccessKey; clients
-    that sign renew nothing, so the gateway does it for them."""
+    """The credentials behind a signed request.
+
+    namespace: the path of the token's namespace.
+    period_s: the token's renewal period. Signing clients never renew, so the gateway renews for them.
+    """
 
     secret: str
     token: str
@@ -54,31 +61,35 @@ class Signer(Redacted, frozen=True, kw_only=True):
 
 
 async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: BatchTokens) -> Response:
-    """Make a token as `create_token` does, and give away what signs requests with it in its place."""
+    """Create a token like `create_token`, but return an access key for it instead of the token."""
     if ctx.data["id"]:
-        raise InvalidArgument("an access key has a token of its own: leave the id out", field="id")
-    made = await create_token(ctx, tree, batch=batch)
-    assert made.auth is not None
-    if not made.auth["accessor"]:
-        raise InvalidArgument("an access key has a service token: a batch token cannot be revoked", field="type")
+        raise InvalidArgument("id cannot be set for an access key: its token is always generated", field="id")
+    created = await create_token(ctx, tree, batch=batch)
+    assert created.auth is not None
+    if not created.auth["accessor"]:
+        raise InvalidArgument(
+            "an access key requires a service token, because batch tokens cannot be revoked", field="type"
+        )
     view = token_scope.here(ctx, tree)
-    known = await store.by_token(view, made.auth["client_token"], now=ctx.now, mounted=ctx.auth_mounts)
-    assert known is not None, "it has just been made"
-    name = store.access_key_name(known)
+    token = await store.by_token(view, created.auth["client_token"], now=ctx.now, mounted=ctx.auth_mounts)
+    assert token is not None, "the token was just created"
+    name = store.access_key_name(token)
     secret = base64.urlsafe_b64encode(ctx.random_bytes(SECRET_BYTES)).decode()
-    key = AccessKey(secret=secret, token=made.auth["client_token"], period_s=known.entry.period_s)
+    key = AccessKey(secret=secret, token=created.auth["client_token"], period_s=token.entry.period_s)
     view.put(f"access-key/{name}", msgspec.msgpack.encode(key))
-    shown = ("accessor", "policies", "lease_duration", "renewable", "entity_id")
+    auth_fields = ("accessor", "policies", "lease_duration", "renewable", "entity_id")
     data = {
         "access_key_id": f"{ID_PREFIX}{name}{'' if ctx.scope.is_root else ctx.scope.id}",
         "secret_access_key": secret,
-        **{member: made.auth[member] for member in shown},
+        **{field: created.auth[field] for field in auth_fields},
     }
-    return Response(data=data, warnings=made.warnings)
+    return Response(data=data, warnings=created.warnings)
 
 
 async def signer_of(txn: Transaction, key_id: str) -> Signer | None:
-    """Who signs with an access key; None when nobody does. The token may have ended: using it will tell."""
+    """Return the signer for an access key ID, or None if it is unknown. The token's validity is checked when it is
+    used.
+    """
     namespaces = await stored_namespaces(txn)
     scope: Scope = namespaces.scope_of_token(f".{key_id[_ID_CHARS:]}")
     name = key_id.removeprefix(ID_PREFIX)[: store.ACCESS_KEY_NAME_CHARS]
@@ -91,6 +102,6 @@ async def signer_of(txn: Transaction, key_id: str) -> Signer | None:
 
 
 async def signer_with(txn: Transaction, token: str) -> Signer:
-    """Who signs with a token itself, and sends it along as temporary credentials."""
+    """Return the signer for temporary credentials, in which the token is both the session token and the secret key."""
     scope = (await stored_namespaces(txn)).scope_of_token(token)
     return Signer(secret=token, token=token, namespace=scope.path)

@@ -1,13 +1,14 @@
-"""Batch tokens: all that is known of one is in its own text, encrypted. Nothing of them is stored.
+"""Batch tokens: self-contained encrypted tokens that need no storage.
 
-token       "hfb.", an envelope (storage/envelope.py) in base64url and, but for the root namespace, "." and its id
-plaintext   msgpack of the members below
+token       "hfb." + a base64url envelope (storage/envelope.py); outside the root namespace also "." + its ID
+plaintext   the msgpack of `_Payload`
 
-The envelope is made under the active key term. A token opens while the keyring has its term: rotating the key ends
-none, dropping an old term (after its records were encrypted anew) ends those that were made under it, early.
-Revoking a secondary or rotating the root key invalidates all existing batch tokens.
-A token that was made with another ends with that one, and one that came of a login with the auth method's mount: both
-are looked at with every use. It cannot be renewed or revoked, makes no tokens and has no accessor.
+The envelope is encrypted under the active key term, and the token is valid while the keyring has that term. Key
+rotation does not invalidate tokens, but dropping an old term after re-encryption does. Revoking a secondary or rotating
+the root key invalidates all existing batch tokens.
+
+Every use checks that the parent token, if any, is valid and that the issuing auth method is still enabled. A batch
+token has no accessor, cannot be renewed or revoked, and cannot create tokens.
 """
 
 from __future__ import annotations
@@ -33,15 +34,15 @@ from holdfast.storage.keyring import UnknownTerm
 BATCH_PREFIX = "hfb."
 
 BATCH_CHARS_MAX = 4096
-"""How long a batch token may be, so that it travels in a header."""
+"""The maximum length of a batch token, so that it fits in an HTTP header."""
 
 _PURPOSE = "batch-token:"
-"""What the envelope's associated data begins with; the namespace's uuid follows. No physical key begins so."""
+"""The prefix of the envelope's associated data, followed by the namespace UUID. No physical key has this prefix."""
 
 _FORMAT = 1
 
 
-class _Sealed(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class _Payload(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     format: int
     created: datetime
     ttl_s: int
@@ -57,44 +58,44 @@ class _Sealed(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     entity_id: str
 
 
-_MEMBERS = tuple(name for name in _Sealed.__struct_fields__ if name != "format")
+_FIELDS = tuple(name for name in _Payload.__struct_fields__ if name != "format")
 
 
 class BatchTokens:
-    """See the module. barrier: the open barrier; raises Sealed."""
+    """Encrypts and decrypts batch tokens. barrier: returns the open barrier; raises Sealed."""
 
     def __init__(self, barrier: Callable[[], Barrier]) -> None:
         self._barrier = barrier
 
     @property
     def fence(self) -> Precondition | None:
-        """Names the keyring that opens batch tokens now. Raises Sealed."""
+        """Identifies the keyring that currently decrypts batch tokens. Raises Sealed."""
         return self._barrier().fence
 
     def seal(self, entry: TokenEntry, scope: Scope) -> str:
-        """The token of an entry, of a namespace. Raises FailedPrecondition when it would be too long for a header."""
-        plain = msgspec.msgpack.encode(_Sealed(_FORMAT, *(getattr(entry, name) for name in _MEMBERS)))
-        token = BATCH_PREFIX + _text(self._barrier().encrypt(_purpose(scope), plain)) + _suffix(scope)
+        """Return the batch token for an entry. Raises FailedPrecondition if it is too long for a header."""
+        plain = msgspec.msgpack.encode(_Payload(_FORMAT, *(getattr(entry, name) for name in _FIELDS)))
+        token = BATCH_PREFIX + _base64url(self._barrier().encrypt(_purpose(scope), plain)) + _suffix(scope)
         if len(token) > BATCH_CHARS_MAX:
             raise FailedPrecondition(
-                f"a batch token holds its policies, metadata and networks, and these would make it {len(token)} "
-                f"characters long, over {BATCH_CHARS_MAX}: use fewer of them, or a service token"
+                f"the policies, metadata and CIDRs would make this batch token {len(token)} characters long,"
+                f" over the limit of {BATCH_CHARS_MAX}: use fewer of them, or a service token"
             )
         return token
 
     async def recognised(self, view: StorageView, token: str, *, mounted: Container[str], scope: Scope) -> Known | None:
-        """As `store.recognised`, for a batch token: what is in it."""
-        entry = await self._open(token, scope)
+        """Decrypt a batch token, whether or not it has expired. Return None if it is not authentic."""
+        entry = await self._decrypt(token, scope)
         return None if entry is None else Known("", entry, scope, ends=await end_of(view, entry, mounted))
 
     async def known(
         self, view: StorageView, token: str, *, now: datetime, mounted: Container[str], scope: Scope
     ) -> Known | None:
-        """What is in a token of a namespace; None when it is none, or has ended."""
+        """Return a valid batch token of a namespace, or None if it is invalid or has expired."""
         known = await self.recognised(view, token, mounted=mounted, scope=scope)
         return None if known is None or known.ends <= now else known
 
-    async def _open(self, token: str, scope: Scope) -> TokenEntry | None:
+    async def _decrypt(self, token: str, scope: Scope) -> TokenEntry | None:
         if len(token) > BATCH_CHARS_MAX:
             return None
         if not token.endswith(_suffix(scope)):
@@ -104,30 +105,30 @@ class BatchTokens:
             envelope = base64.b64decode(text + b"=" * (-len(text) % 4), altchars=b"-_", validate=True)
         except (binascii.Error, ValueError):
             return None
-        if _text(envelope).encode() != text:  # one token has one text, so that its hash names it in the audit log
+        if _base64url(envelope).encode() != text:  # only the canonical encoding, so that its audit hash is unique
             return None
         try:
             try:
                 plain = self._barrier().decrypt_current(_purpose(scope), envelope)
-            except UnknownTerm:  # made after a rotation that this node has not met yet, or under a dropped term
+            except UnknownTerm:  # issued after a rotation that this node has not loaded, or under a dropped term
                 if not await self._barrier().refresh():
                     return None
                 plain = self._barrier().decrypt_current(_purpose(scope), envelope)
             if term_of(envelope) < self._barrier().keyring.oldest_token_term:
                 return None
-        except Corruption:  # what an unauthenticated client sends is no record of ours
+        except Corruption:  # invalid client input, not storage corruption
             return None
         try:
-            sealed = msgspec.msgpack.decode(plain, type=_Sealed)
+            payload = msgspec.msgpack.decode(plain, type=_Payload)
         except MALFORMED:
             return None
-        if sealed.format != _FORMAT:
+        if payload.format != _FORMAT:
             return None
         return TokenEntry(
             accessor="",
             type="batch",
-            creation_ttl_s=sealed.ttl_s,
-            **{name: getattr(sealed, name) for name in _MEMBERS},
+            creation_ttl_s=payload.ttl_s,
+            **{name: getattr(payload, name) for name in _FIELDS},
         )
 
 
@@ -139,5 +140,5 @@ def _suffix(scope: Scope) -> str:
     return "" if scope.is_root else f".{scope.id}"
 
 
-def _text(raw: bytes) -> str:
+def _base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).decode().rstrip("=")

@@ -1,4 +1,4 @@
-"""`auth/token/create`: what a new token may be like, given who makes it. The meanings are Vault's."""
+"""`auth/token/create`: derives a new token's properties from the request, the role and the parent, as Vault does."""
 
 from __future__ import annotations
 
@@ -40,53 +40,61 @@ from holdfast.proto.errors import (
 from holdfast.storage.transaction import Transaction
 
 CREATE_FIELDS: Mapping[str, Field] = {
-    "policies": Policies("Policies of the token; those of who makes it when not given."),
-    "ttl": Duration("How long it lives.", default=0),
-    "explicit_max_ttl": Duration("It never lives longer than this, however it is renewed.", default=0),
-    "period": Duration("A renewal gives this much again, without a maximum. Needs sudo.", default=0),
-    "num_uses": Integer("How often it may be used; 0 for no limit.", default=0, maximum=2**31 - 1),
-    "renewable": Boolean("Whether it can be renewed.", default=True),
-    "no_parent": Boolean("Whether it outlives the token that it is made with. Needs sudo.", default=False),
-    "no_default_policy": Boolean("Whether it does without the policy default.", default=False),
-    "display_name": Text("For people.", bytes_max=256),
-    "meta": Metadata("Strings by name, shown with the token and in the audit log."),
+    "policies": Policies("Policies to attach to the token. Defaults to the policies of the calling token."),
+    "ttl": Duration("Initial TTL of the token.", default=0),
+    "explicit_max_ttl": Duration("Hard limit on the token's lifetime, regardless of renewals.", default=0),
+    "period": Duration(
+        "Make the token periodic: each renewal resets its TTL to this value, with no maximum TTL. Requires sudo.",
+        default=0,
+    ),
+    "num_uses": Integer("Maximum number of uses of the token; 0 for no limit.", default=0, maximum=2**31 - 1),
+    "renewable": Boolean("Allow the token to be renewed.", default=True),
+    "no_parent": Boolean(
+        "Create an orphan token, which is not revoked with the calling token. Requires sudo.", default=False
+    ),
+    "no_default_policy": Boolean("Do not attach the default policy.", default=False),
+    "display_name": Text("Human-readable name of the token.", bytes_max=256),
+    "meta": Metadata("String key-value pairs, shown in token lookups and in the audit log."),
     "id": Text(
-        "The token itself, in place of a random one. Needs the policy root.",
+        "Value to use as the token instead of a random one. Requires the root policy.",
         bytes_max=TOKEN_CHARS_MAX,
         default="",
         secret=True,
     ),
-    "type": Text("What it is; service when neither this nor a role says otherwise.", choices=tuple(TokenType)),
+    "type": Text("Token type. Defaults to service, unless the role specifies another type.", choices=tuple(TokenType)),
 }
 
 
 async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTokens, orphan: bool = False) -> Response:
-    """Make a token of the request's namespace with the one that asks. One that was made with a token of a namespace
-    above is an orphan and has only policies that it was given."""
+    """Create a child of the calling token in the request's namespace.
+
+    A token created from a parent namespace is an orphan and has only the policies that were requested.
+    """
     if isinstance(ctx.caller.token, TokenEntry) and ctx.caller.token.type == TokenType.BATCH:
-        raise FailedPrecondition("a batch token makes no tokens: use a service token")
+        raise FailedPrecondition("a batch token cannot create tokens: use a service token")
     view = token_scope.here(ctx, tree)
     parent = await store.named(
         token_scope.callers(ctx, tree), ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts
     )
     if parent is None:
-        raise Unauthenticated("the token is not valid any more: log in again and send the new token")
+        raise Unauthenticated("the token is no longer valid: log in again and send the new token")
     if parent.entry.num_uses:
-        raise FailedPrecondition("a token with a limited number of uses makes no tokens")
+        raise FailedPrecondition("a token with a use limit cannot create tokens")
     role, name = None, ctx.fields.get("role", "")
     if name and (role := await roles.load(view, name)) is None:
-        raise NotFound("there is no token role of this name")
+        raise NotFound("no such token role")
     if ctx.caller.scope != ctx.scope:
         if not ctx.caller.sudo:
-            raise PermissionDenied("a token of another namespace is made with the capability sudo on this path only")
-        above = msgspec.structs.replace(parent.entry, policies=(), entity_id="")  # entities are their namespace's
-        orphan, parent = True, dataclasses.replace(parent, entry=above)
+            raise PermissionDenied("creating a token in another namespace requires the sudo capability on this path")
+        stripped = msgspec.structs.replace(parent.entry, policies=(), entity_id="")  # entities belong to one namespace
+        orphan, parent = True, dataclasses.replace(parent, entry=stripped)
     entry, warnings = _entry(ctx, parent, role, name, orphan=orphan)
     if not entry.orphan and await store.depth(view, entry) >= store.DEPTH_MAX:
         raise FailedPrecondition(
-            f"{store.DEPTH_MAX} tokens stand above this one, the most allowed: make an orphan, or use a token above"
+            f"the token would exceed the limit of {store.DEPTH_MAX} ancestors: create an orphan, or use a"
+            " token higher in the hierarchy"
         )
-    warnings += await _unknown(ctx, tree, entry.policies)
+    warnings += await _missing_policy_warnings(ctx, tree, entry.policies)
     if entry.type == TokenType.BATCH:
         return Response(auth=auth_of(entry, ctx.now, batch.seal(entry, ctx.scope)), warnings=warnings)
     if chosen := ctx.data["id"]:
@@ -95,27 +103,29 @@ async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTo
     return Response(auth=auth_of(entry, ctx.now, token), warnings=warnings)
 
 
-async def _unknown(ctx: HandlerContext, tree: StorageView, policies: Sequence[str]) -> tuple[str, ...]:
-    """What to say of policies that there are none of: a misspelt name gives nothing, and no error later says why."""
+async def _missing_policy_warnings(ctx: HandlerContext, tree: StorageView, policies: Sequence[str]) -> tuple[str, ...]:
+    """Return warnings about policies that do not exist. A misspelled name would otherwise silently grant nothing."""
     assert isinstance(tree, Transaction)
     view = tree.view(policy_prefix(ctx.scope))
-    known = (DEFAULT_POLICY, ROOT_POLICY)
-    unknown = [name for name in policies if name not in known and await view.get(name) is None]
-    return tuple(f"there is no policy {name!r} yet: it gives nothing until it is written" for name in unknown)
+    built_in = (DEFAULT_POLICY, ROOT_POLICY)
+    unknown = [name for name in policies if name not in built_in and await view.get(name) is None]
+    return tuple(f"policy {name!r} does not exist yet: it grants nothing until it is created" for name in unknown)
 
 
 async def _check_id(ctx: HandlerContext, view: StorageView, parent: Known, chosen: str) -> None:
-    """Whoever chooses a token chooses how well it can be guessed. One with a "." would be taken for another kind."""
+    """Validate a custom token ID. Only root may choose one, since it may be guessable. A "." is reserved for prefixes
+    and namespace IDs.
+    """
     if ROOT_POLICY not in parent.entry.policies or not ctx.scope.is_root:
-        raise PermissionDenied("only a token with the policy root chooses a token, in the root namespace")
+        raise PermissionDenied("only a token with the root policy can set id, and only in the root namespace")
     if not chosen.isascii() or not chosen.isprintable() or any(character in chosen for character in " ."):
-        raise InvalidArgument("the id has a '.', a space or an unprintable character", field="id")
+        raise InvalidArgument("id must be printable ASCII without '.' or spaces", field="id")
     if await store.exists(view, chosen):
-        raise AlreadyExists("there is a token of this id: revoke it first, or choose another")
+        raise AlreadyExists("a token with this id already exists: revoke it first, or choose another id")
 
 
 def auth_of(entry: TokenEntry, now: datetime, token: str, identity_policies: Sequence[str] = ()) -> dict[str, Any]:
-    """What is returned with a new token, as Vault's `auth`. identity_policies: those that come of its entity."""
+    """Return the `auth` block for a token, in Vault's format. identity_policies: the policies from its entity."""
     return {
         "client_token": token,
         "accessor": entry.accessor,
@@ -139,11 +149,11 @@ def _entry(
     data = ctx.data
     if data["no_parent"]:
         if not ctx.caller.sudo:
-            raise PermissionDenied("no_parent needs the capability sudo on this path")
+            raise PermissionDenied("no_parent requires the sudo capability on this path")
         orphan = True
     period_s = data["period"]
     if period_s and not ctx.caller.sudo:
-        raise PermissionDenied("period needs the capability sudo on this path")
+        raise PermissionDenied("period requires the sudo capability on this path")
     explicit_s = data["explicit_max_ttl"]
     uses = data["num_uses"]
     renewable = data["renewable"]
@@ -158,7 +168,7 @@ def _entry(
     policies = _policies(ctx, parent, role)
     ttl_s, warnings = _ttl(data["ttl"], period_s, explicit_s, ctx.longest_ttl_s, root=ROOT_POLICY in policies)
     if ROOT_POLICY in policies and parent.entry.ttl_s and not ttl_s:
-        raise InvalidArgument("a token that expires makes no root token that does not: give a ttl", field="ttl")
+        raise InvalidArgument("an expiring token cannot create a non-expiring root token: specify a ttl", field="ttl")
     type_ = _type(ctx, role)
     if type_ is TokenType.BATCH:
         _check_batch({"num_uses": uses, "period": period_s, "explicit_max_ttl": explicit_s}, policies)
@@ -178,7 +188,7 @@ def _entry(
         renewable=renewable and ttl_s > 0,
         bound_cidrs=bound,
         role=role_name,
-        entity_id="" if orphan else parent.entry.entity_id,  # it is nobody's, as Vault's
+        entity_id="" if orphan else parent.entry.entity_id,  # as in Vault, an orphan has no entity
         display_name=_display_name(data["display_name"]),
         metadata=data["meta"] or {},
         path=f"auth/token/{ctx.path}",
@@ -188,36 +198,41 @@ def _entry(
 
 
 def _type(ctx: HandlerContext, role: TokenRole | None) -> TokenType:
-    """What the token is: what its role insists on, else what is asked for, else what the role prefers."""
-    asked = TokenType(given) if (given := ctx.data["type"]) else None
-    insists, preferred = type_of(role.token_type if role is not None else "")
-    if insists and asked is not None and asked is not preferred:
-        raise PermissionDenied(f"the token role makes {preferred} tokens only")
+    """Return the token type: the role's forced type, else the requested type, else the role's default."""
+    asked = TokenType(value) if (value := ctx.data["type"]) else None
+    forced, preferred = type_of(role.token_type if role is not None else "")
+    if forced and asked is not None and asked is not preferred:
+        raise PermissionDenied(f"the token role allows only {preferred} tokens")
     return asked or preferred
 
 
 def _check_batch(bounds: Mapping[str, int], policies: tuple[str, ...]) -> None:
     for name, value in bounds.items():
         if value:
-            raise InvalidArgument(f"a batch token has no {name}, since nothing is kept of it", field=name)
+            raise InvalidArgument(f"a batch token cannot have {name}, because it is not stored", field=name)
     if ROOT_POLICY in policies:
-        raise InvalidArgument("a batch token cannot have the policy root", field="policies")
+        raise InvalidArgument("a batch token cannot have the root policy", field="policies")
 
 
 def _policies(ctx: HandlerContext, parent: Known, role: TokenRole | None) -> tuple[str, ...]:
-    """As handleCreateCommon in vault/token_store.go: a role decides only when it names policies, allowed or not;
-    otherwise a token gives what it has, unless sudo says more."""
+    """Return the new token's policies, following handleCreateCommon in Vault's token_store.go.
+
+    A role applies only if it lists allowed or disallowed policies. Otherwise the policies must be a subset of the
+    parent's, unless the caller has sudo.
+    """
     asked, held = set(ctx.data["policies"]), set(parent.entry.policies)
     if role is not None and role.decides:
         default = not role.forbids(DEFAULT_POLICY)
         chosen = asked or set(role.allowed_policies) or (set() if role.restricts else held)
         if not all(role.allows(policy) or policy == DEFAULT_POLICY for policy in chosen):
-            raise PermissionDenied("the token role does not allow one of the policies")
+            raise PermissionDenied("the token role does not allow one of the requested policies")
         if not default:
             chosen = chosen - {DEFAULT_POLICY}
     else:
         if not ctx.caller.sudo and not asked <= held:
-            raise PermissionDenied("a token gives policies that it has; others need the capability sudo on this path")
+            raise PermissionDenied(
+                "the policies must be a subset of the calling token's, unless it has the sudo capability on this path"
+            )
         chosen = asked or held
         default = bool(asked) and (ctx.caller.sudo or DEFAULT_POLICY in held)
     if ctx.data["no_default_policy"] or (role is not None and role.token_no_default_policy):
@@ -225,26 +240,26 @@ def _policies(ctx: HandlerContext, parent: Known, role: TokenRole | None) -> tup
         chosen = chosen - ({DEFAULT_POLICY} - asked)
     if ROOT_POLICY in chosen:
         if not ctx.scope.is_root:
-            raise PermissionDenied("tokens with the policy root are of the root namespace only")
+            raise PermissionDenied("tokens with the root policy can be created in the root namespace only")
         if ROOT_POLICY not in parent.entry.policies:
-            raise PermissionDenied("only a token with the policy root makes one with it")
+            raise PermissionDenied("only a token with the root policy can create a token with the root policy")
         return (ROOT_POLICY,)
     return tuple(sorted(chosen | ({DEFAULT_POLICY} if default else set())))
 
 
-def _ttl(asked_s: int, period_s: int, explicit_s: int, system_s: int, *, root: bool) -> tuple[int, tuple[str, ...]]:
-    """How long the token lives at first, and what to say of it."""
-    if root and not asked_s and not period_s and not explicit_s:
+def _ttl(requested_s: int, period_s: int, explicit_s: int, system_s: int, *, root: bool) -> tuple[int, tuple[str, ...]]:
+    """Return the initial TTL and any warning about capping it."""
+    if root and not requested_s and not period_s and not explicit_s:
         return 0, ()
-    wanted_s = period_s or asked_s or DEFAULT_TTL_S
+    target_s = period_s or requested_s or DEFAULT_TTL_S
     bounds = [explicit_s] if explicit_s else []
     if not period_s:
         bounds.append(system_s)
-    longest_s = min(bounds, default=wanted_s)
-    if asked_s and not period_s and asked_s > longest_s:
-        return longest_s, (f"the ttl was cut to the longest that is allowed, {longest_s} s",)
-    return min(wanted_s, longest_s), ()
+    max_s = min(bounds, default=target_s)
+    if requested_s and not period_s and requested_s > max_s:
+        return max_s, (f"the ttl was capped at the maximum of {max_s} s",)
+    return min(target_s, max_s), ()
 
 
-def _display_name(given: str) -> str:
-    return "token" + ("-" + re.sub(r"[^a-zA-Z0-9_.-]", "-", given) if given else "")
+def _display_name(value: str) -> str:
+    return "token" + ("-" + re.sub(r"[^a-zA-Z0-9_.-]", "-", value) if value else "")

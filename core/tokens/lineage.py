@@ -1,4 +1,4 @@
-"""How long a token stands: it ends with itself and with every token above it."""
+"""Computes a token's effective expiration, which is the earliest of its own and its ancestors'."""
 
 from __future__ import annotations
 
@@ -13,15 +13,17 @@ from holdfast.core.tokens.entries import TokenEntry
 
 @dataclass(frozen=True)
 class Standing:
-    """A token that is valid. ends: when it will end as things stand, itself or by one above it; None for never."""
+    """A valid token. ends: its effective expiration, absent renewals; None if it never expires."""
 
     entry: TokenEntry
     ends: datetime | None
 
 
 async def standing(view: StorageView, token_hash: str, now: datetime, mounted: Container[str]) -> Standing | None:
-    """The token under a hash; None when it has ended or is gone. Reads every token above it. mounted: the ids of the
-    auth methods that are enabled in its namespace."""
+    """Return the token with a hash, or None if it is expired or revoked. Reads all of its ancestors.
+
+    mounted: the UUIDs of the auth methods that are enabled in its namespace.
+    """
     entry = await store.entry_at(view, token_hash)
     if entry is None:
         return None

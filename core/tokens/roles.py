@@ -1,4 +1,4 @@
-"""Token roles: what tokens made by `auth/token/create/<role>` are like. The meanings are Vault's."""
+"""Token roles: the settings for tokens created at `auth/token/create/<role>`, as in Vault."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, smaller
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.decoding import FORMAT
 
-_OF_TOKENS = (
+_TOKEN_PARAMETERS = (
     "token_period",
     "token_explicit_max_ttl",
     "token_num_uses",
@@ -39,28 +39,33 @@ _OF_TOKENS = (
 
 _FIELDS: Mapping[str, Field] = {
     "allowed_policies": Policies(
-        "The policies that tokens of this role may have; none for those of who makes them.", default=None
+        "Policies that tokens of this role may have. If empty, they are limited to the calling token's policies.",
+        default=None,
     ),
-    "disallowed_policies": Policies("Policies that they may never have.", default=None),
-    "allowed_policies_glob": Policies("As allowed_policies, with `*`.", default=None),
-    "disallowed_policies_glob": Policies("As disallowed_policies, with `*`.", default=None),
-    "orphan": Boolean("Whether they outlive the token that they are made with."),
-    "renewable": Boolean("Whether they can be renewed; true when not given."),
-    **{name: TOKEN_FIELDS[name] for name in _OF_TOKENS},
+    "disallowed_policies": Policies("Policies that tokens of this role must not have.", default=None),
+    "allowed_policies_glob": Policies("Like allowed_policies, but with `*` as a wildcard.", default=None),
+    "disallowed_policies_glob": Policies("Like disallowed_policies, but with `*` as a wildcard.", default=None),
+    "orphan": Boolean("Create orphan tokens, which are not revoked with the calling token."),
+    "renewable": Boolean("Allow tokens of this role to be renewed. Defaults to true."),
+    **{name: TOKEN_FIELDS[name] for name in _TOKEN_PARAMETERS},
 }
-"""What is not sent is None, and stays as it is."""
+"""An omitted parameter is None and leaves the stored value unchanged."""
 
-_OLDER = {"token_period": "period", "token_explicit_max_ttl": "explicit_max_ttl", "token_bound_cidrs": "bound_cidrs"}
-"""Older names of members, which Vault still takes and answers with."""
+_DEPRECATED_NAMES = {
+    "token_period": "period",
+    "token_explicit_max_ttl": "explicit_max_ttl",
+    "token_bound_cidrs": "bound_cidrs",
+}
+"""Deprecated parameter names that Vault still accepts and returns."""
 
-_WRITTEN: Mapping[str, Field] = {
+_WRITE_FIELDS: Mapping[str, Field] = {
     **_FIELDS,
-    **{older: dataclasses.replace(TOKEN_FIELDS[name], deprecated=name) for name, older in _OLDER.items()},
+    **{older: dataclasses.replace(TOKEN_FIELDS[name], deprecated=name) for name, older in _DEPRECATED_NAMES.items()},
 }
 
 
 class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
-    """A role as stored. Durations are in seconds."""
+    """A stored token role. Durations are in seconds."""
 
     allowed_policies: tuple[str, ...] = ()
     disallowed_policies: tuple[str, ...] = ()
@@ -78,63 +83,67 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def restricts(self) -> bool:
-        """Whether the role says which policies its tokens may have."""
+        """Whether the role has a list of allowed policies."""
         return bool(self.allowed_policies or self.allowed_policies_glob)
 
     @property
     def decides(self) -> bool:
-        """Whether the role says anything of policies. One that does not leaves it at those of who makes the token."""
+        """Whether the role has any policy rules. Without any, tokens are limited to their parent's policies."""
         return self.restricts or bool(self.disallowed_policies or self.disallowed_policies_glob)
 
     def forbids(self, policy: str) -> bool:
-        """Whether no token of this role may have a policy."""
-        return policy in self.disallowed_policies or _globbed(policy, self.disallowed_policies_glob)
+        """Return whether the role disallows a policy."""
+        return policy in self.disallowed_policies or _matches_glob(policy, self.disallowed_policies_glob)
 
     def allows(self, policy: str) -> bool:
-        """Whether a token of this role may have a policy that was asked for."""
+        """Return whether the role allows a requested policy."""
         if policy == ROOT_POLICY and ROOT_POLICY not in self.allowed_policies:
             return False
         if self.forbids(policy):
             return False
-        return not self.restricts or policy in self.allowed_policies or _globbed(policy, self.allowed_policies_glob)
+        return (
+            not self.restricts or policy in self.allowed_policies or _matches_glob(policy, self.allowed_policies_glob)
+        )
 
 
-def _globbed(policy: str, patterns: tuple[str, ...]) -> bool:
-    """By patterns in which `*` alone is a wildcard."""
+def _matches_glob(policy: str, patterns: tuple[str, ...]) -> bool:
+    """Return whether a policy matches any pattern. Only `*` is a wildcard."""
     return any(fnmatch.fnmatchcase(policy, re.sub(r"([?\[])", r"[\1]", pattern)) for pattern in patterns)
 
 
 async def load(view: StorageView, name: str) -> TokenRole | None:
-    """The role of a name. Raises Corruption."""
+    """Return a role, or None if it does not exist. Raises Corruption."""
     return await find(view, f"role/{name}", TokenRole)
 
 
 async def as_role_has_it(view: StorageView, entry: TokenEntry) -> TokenEntry:
-    """The entry of a token that is to be renewed with the bounds that its role sets now, as Vault's; as it is when no
-    role made it. Raises FailedPrecondition when the role is gone: deleting a role ends its tokens with their time."""
+    """Return a token entry with its role's current limits, for a renewal, as in Vault. Without a role it is unchanged.
+
+    Raises FailedPrecondition if the role was deleted, so that its tokens expire at the end of their current TTL.
+    """
     if not entry.role:
         return entry
     role = await load(view, entry.role)
     if role is None:
-        raise FailedPrecondition("the token role that made this token has been deleted: make another token")
+        raise FailedPrecondition("the token role that created this token has been deleted: create a new token")
     explicit_s = smaller(entry.explicit_max_ttl_s, role.token_explicit_max_ttl)
     return msgspec.structs.replace(entry, period_s=role.token_period, explicit_max_ttl_s=explicit_s)
 
 
 def role_paths() -> tuple[PathSpec, ...]:
-    """The paths below `auth/token/roles`."""
-    listing = OperationSpec(_list, "List the roles.")
+    """Return the paths below `auth/token/roles`."""
+    listing = OperationSpec(_list, "List the token roles.")
     return (
         PathSpec("roles", {Operation.LIST: listing, Operation.READ: listing}, "The token roles."),
         PathSpec(
             "roles/{role}",
             {
-                Operation.READ: OperationSpec(_read, "Read a role."),
-                Operation.UPDATE: OperationSpec(_write, "Make or change a role.", _WRITTEN),
-                Operation.DELETE: OperationSpec(_delete, "Delete a role."),
+                Operation.READ: OperationSpec(_read, "Read a token role."),
+                Operation.UPDATE: OperationSpec(_write, "Create or update a token role.", _WRITE_FIELDS),
+                Operation.DELETE: OperationSpec(_delete, "Delete a token role."),
             },
             "A token role.",
-            captures={"role": "Its name."},
+            captures={"role": "Name of the token role."},
             exists=_exists,
         ),
     )
@@ -154,26 +163,26 @@ async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     role = await load(view, ctx.fields["role"])
     if role is None:
-        raise NotFound("there is no token role of this name")
-    shown: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(role))
-    del shown["format"]
-    older = {older: shown[name] for name, older in _OLDER.items()}
-    return Response(data={"name": ctx.fields["role"], **shown, **older})
+        raise NotFound("no such token role")
+    fields: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(role))
+    del fields["format"]
+    older = {older: fields[name] for name, older in _DEPRECATED_NAMES.items()}
+    return Response(data={"name": ctx.fields["role"], **fields, **older})
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["role"]
     role = await load(view, name) or TokenRole()
-    view.put(f"role/{name}", msgspec.msgpack.encode(msgspec.structs.replace(role, **_given(ctx.data))))
+    view.put(f"role/{name}", msgspec.msgpack.encode(msgspec.structs.replace(role, **_changes_from(ctx.data))))
     return Response()
 
 
-def _given(data: Mapping[str, Any]) -> dict[str, Any]:
-    both = {name: data[_OLDER.get(name, name)] if data[name] is None else data[name] for name in _FIELDS}
-    given = {name: value for name, value in both.items() if value is not None}
-    if ROOT_POLICY in given.get("allowed_policies_glob", ()):
-        raise InvalidArgument("the policy root is allowed by its name only", field="allowed_policies_glob")
-    return given
+def _changes_from(data: Mapping[str, Any]) -> dict[str, Any]:
+    merged = {name: data[_DEPRECATED_NAMES.get(name, name)] if data[name] is None else data[name] for name in _FIELDS}
+    changes = {name: value for name, value in merged.items() if value is not None}
+    if ROOT_POLICY in changes.get("allowed_policies_glob", ()):
+        raise InvalidArgument("the root policy can be allowed only in allowed_policies", field="allowed_policies_glob")
+    return changes
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:

@@ -1,5 +1,4 @@
-"""Whose tokens: those of the request's namespace, or those of the namespace that the caller's token belongs to; and who
-a token's holder is."""
+"""Selects the token store of the request's or the caller's namespace, and resolves a token's entity."""
 
 from __future__ import annotations
 
@@ -13,25 +12,24 @@ from holdfast.storage.transaction import Transaction
 
 
 def here(ctx: HandlerContext, tree: StorageView) -> StorageView:
-    """The tokens of the request's namespace. tree: what a handler of a path with `tree` is given."""
+    """Return the token store of the request's namespace. tree: the view of a path that declares `tree`."""
     assert isinstance(tree, Transaction)
     return tree.view(tokens_prefix(ctx.scope))
 
 
 def callers(ctx: HandlerContext, tree: StorageView) -> StorageView:
-    """The tokens among which the caller's is."""
+    """Return the token store of the calling token's namespace."""
     assert isinstance(tree, Transaction)
     return tree.view(tokens_prefix(ctx.caller.scope))
 
 
 async def entity_of(scope: Scope, tree: StorageView, entry: TokenEntry) -> tuple[str, tuple[str, ...]]:
-    """The entity of a token of a namespace and the policies that come of it; none of those where the entity
-    is disabled or gone."""
+    """Return a token's entity ID and identity policies. A disabled or deleted entity has no policies."""
     assert isinstance(tree, Transaction)
     if not entry.entity_id:
         return "", ()
     try:
-        standing = await given_by(tree, scope, entry.entity_id)
+        identity = await given_by(tree, scope, entry.entity_id)
     except PermissionDenied:
         return entry.entity_id, ()
-    return standing.entity_id, standing.policies
+    return identity.entity_id, identity.policies
