@@ -1,5 +1,6 @@
-"""What ends with a token: the tokens made with it, its leases, its cubbyhole. None of it can be used from the moment of
-the revocation on; here it is cleared away, a bounded piece at a time, from a queue that the revocation put it into.
+"""Cleans up after revoked tokens: their child tokens, leases and cubbyholes.
+
+These are unusable from the moment of revocation, which also queues the token. The queue is processed in bounded steps.
 """
 
 from __future__ import annotations
@@ -21,40 +22,42 @@ from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
 
 CHILDREN, RECORDS, TOKENS = 40, 100, 20
-"""How many child tokens and records of a cubbyhole one piece removes, and how many tokens without either."""
+"""Per-step limits: child tokens, cubbyhole records, and revoked tokens that have neither."""
 
 ROOM_BYTES = MAX_BATCH_BYTES // 4
-"""A piece that writes as much takes up no further token: what one of them leaves at most still fits."""
+"""A step that has written this much starts no further token, so that the largest possible token still fits."""
 
 SCOPES = 100
-"""How many namespaces one piece looks into at most."""
+"""The maximum number of namespaces that one step examines."""
 
-KEPT = 1000
-"""How many tokens' and namespaces' places are remembered; what is forgotten is begun anew."""
+CURSORS_MAX = 1000
+"""The maximum number of cursors for tokens and for namespaces. A dropped cursor restarts from the beginning."""
 
 
 class EndedTokens:
-    """Where the leader stands: which namespace has its turn, which token of each, and how far it is with a token's
-    leases. All have their turns, so that nobody's tokens wait for those of others, however many these are or leave."""
+    """The leader's cursors: the current namespace, the current token in each, and the position in a token's leases.
+
+    Work is scheduled round-robin, so that a tenant with many revoked tokens or leases cannot delay others.
+    """
 
     def __init__(self) -> None:
         self._turn = self._empty = 0
         self.all_clear = False
-        """Whether every namespace was looked into since the round began, and nothing was found."""
+        """Whether every namespace has been examined in this round and had no work."""
         self._token: dict[str, str] = {}
         self._after: dict[str, str] = {}
-        self._next: Callable[[], object] = _nothing
+        self._next: Callable[[], object] = _no_op
 
     async def piece(self, txn: Transaction, now: datetime) -> bool:
-        """Clear away a piece of what ended tokens left in one namespace. Returns whether there may be more at once."""
-        self._next = _nothing
+        """Run one cleanup step in one namespace. Return whether more work may be ready."""
+        self._next = _no_op
         table = await stored_namespaces(txn)
         paths = sorted(["", *table.by_path])
         for _ in range(min(SCOPES, len(paths))):
             scope = table.scope(paths[self._turn % len(paths)])
             self._turn = (self._turn + 1) % len(paths)
-            assert scope is not None, "a namespace of the table"
-            if await self._piece_of(txn, scope, now):
+            assert scope is not None, "the path came from the table"
+            if await self._step_in(txn, scope, now):
                 self.begin_round()
                 return True
             self._empty += 1
@@ -62,36 +65,36 @@ class EndedTokens:
         return False
 
     def begin_round(self) -> None:
-        """Something may have ended since: look into all namespaces again."""
+        """Examine all namespaces again, because tokens may have been revoked since."""
         self._empty, self.all_clear = 0, False
 
     def done(self) -> None:
-        """The piece is committed; without that it is done again."""
+        """Advance the cursor after a step has committed. Otherwise the step is repeated."""
         self._next()
 
-    async def _piece_of(self, txn: Transaction, scope: Scope, now: datetime) -> bool:
+    async def _step_in(self, txn: Transaction, scope: Scope, now: datetime) -> bool:
         view = txn.view(tokens_prefix(scope))
         names = await view.list("ended", after=self._token.get(scope.uuid, ""), limit=TOKENS)
         if not names and self._token.pop(scope.uuid, ""):
             names = await view.list("ended", limit=TOKENS)
-        for turn, token_hash in enumerate(names, 1):
-            await make_way(turn)
+        for index, token_hash in enumerate(names, 1):
+            await make_way(index)
             self._remember(self._token, scope.uuid, token_hash)
             if not await self._clear(txn, scope, token_hash, now) or txn.written_bytes >= ROOM_BYTES:
                 break
         return bool(names)
 
-    def _remember(self, places: dict[str, str], key: str, place: str) -> None:
-        if len(places) >= KEPT:
-            places.clear()
-        places[key] = place
+    def _remember(self, cursors: dict[str, str], key: str, cursor: str) -> None:
+        if len(cursors) >= CURSORS_MAX:
+            cursors.clear()
+        cursors[key] = cursor
 
     async def _clear(self, txn: Transaction, scope: Scope, token_hash: str, now: datetime) -> bool:
-        """Returns whether that was all, so that the piece may hold more."""
+        """Clean up after one token. Return whether it is finished, so that the step can continue with another."""
         view = txn.view(tokens_prefix(scope))
         children = await view.list(f"child/{token_hash}", limit=CHILDREN)
-        for turn, child in enumerate(children, 1):
-            await make_way(turn)
+        for index, child in enumerate(children, 1):
+            await make_way(index)
             entry = await store.entry_at(view, child)
             if entry is not None:
                 await store.revoke(view, Known(child, entry, scope))
@@ -105,11 +108,11 @@ class EndedTokens:
         if children or records or after:
             return False
         wrapped = f"{wrapping_prefix(scope)}/{token_hash}"
-        if await txn.get(wrapped) is not None:  # it was revoked, or has ended, and nobody unwrapped it
+        if await txn.get(wrapped) is not None:  # a wrapping token that was never unwrapped
             txn.delete(wrapped)
         view.delete(f"ended/{token_hash}")
         return True
 
 
-def _nothing() -> None:
+def _no_op() -> None:
     pass

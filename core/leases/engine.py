@@ -1,7 +1,7 @@
-"""`sys/leases`: looking up, renewing and revoking leases. Paths, members and meanings are Vault's.
+"""`sys/leases`: look up, renew and revoke leases, with Vault's paths and parameters.
 
-Ids and prefixes are those of the request's namespace. Handlers are given the whole tree, because taking back and
-renewing reaches into the mounts that gave the leases.
+IDs and prefixes are relative to the request's namespace. Handlers receive the whole storage tree, because renewal and
+revocation call the engines that issued the leases.
 """
 
 from __future__ import annotations
@@ -41,77 +41,74 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
 SYNC_MAX = 100
-"""How many leases one request takes back while the caller waits."""
+"""The maximum number of leases that one request revokes synchronously."""
 
 COUNTED_MAX = 2_000_000
 
 _COUNTED_PAGE = 50
-"""How many names are read before others get a turn at the event loop: a leader that reads a thousand on a busy machine
-is taken for dead."""
+"""The number of keys read between yields to the event loop. Reading a thousand on a busy machine would make the leader
+miss its heartbeats.
+"""
 
-_CAPTURES = {"lease": "The lease's id.", "prefix": "What the ids of the leases begin with."}
+_CAPTURES = {"lease": "ID of the lease.", "prefix": "Path prefix of the lease IDs."}
 
-_ID: Mapping[str, Field] = {"lease_id": Text(help="The lease.", bytes_max=4096)}
-_LATER: Mapping[str, Field] = {
-    "sync": Boolean(help="Answer when they have been taken back, and not when that is noted.")
-}
+_ID: Mapping[str, Field] = {"lease_id": Text(help="ID of the lease.", bytes_max=4096)}
+_SYNC: Mapping[str, Field] = {"sync": Boolean(help="Wait until the revocation is complete instead of queuing it.")}
 _TYPE: Mapping[str, Field] = {
-    "type": Text(help="Which leases: irrevocable, or all.", choices=("irrevocable", "all")),
-    "include_child_namespaces": Boolean(help="Those of the namespaces below, too."),
+    "type": Text(help="Which leases to include: irrevocable or all.", choices=("irrevocable", "all")),
+    "include_child_namespaces": Boolean(help="Include the leases of child namespaces."),
     "limit": Limit("The maximum number of leases to return. If omitted, 0 or negative, all are returned."),
 }
 
 
 def lease_mounts(engines: Mapping[str, Engine]) -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`. engines: by type."""
+    """Return the system mounts for leases. engines: the secrets engines, by type."""
     leases = LeasesEngine(engines)
     return [
         SystemMount("sys/leases/", leases, lambda _: LEASES_PREFIX),
-        _older("renew", leases.renewing),
-        _older("revoke", leases.revoking),
-        _older_prefix("revoke-prefix", leases.revoking_prefix),
-        _older_prefix("revoke-force", leases.revoking_force),
+        _legacy_mount("renew", leases.renewing),
+        _legacy_mount("revoke", leases.revoking),
+        _legacy_prefix_mount("revoke-prefix", leases.revoking_prefix),
+        _legacy_prefix_mount("revoke-force", leases.revoking_force),
     ]
 
 
-def _older(name: str, operation: OperationSpec) -> SystemMount:
-    """One of Vault's older names."""
+def _legacy_mount(name: str, operation: OperationSpec) -> SystemMount:
+    """Return the mount for one of Vault's legacy paths, such as `sys/renew`."""
     operations = {Operation.UPDATE: operation}
     paths = Paths(name, operation.help, (_path("", operations), _path("{lease...}", operations)))
     return SystemMount(f"sys/{name}/", paths, lambda _: LEASES_PREFIX)
 
 
-def _older_prefix(name: str, operation: OperationSpec) -> SystemMount:
+def _legacy_prefix_mount(name: str, operation: OperationSpec) -> SystemMount:
     path = _path("{prefix...}", {Operation.UPDATE: operation}, sudo=True)
     return SystemMount(f"sys/{name}/", Paths(name, operation.help, (path,)), lambda _: LEASES_PREFIX)
 
 
 class LeasesEngine:
-    """See the module. engines: by type."""
+    """Serves `sys/leases`. engines: the secrets engines, by type."""
 
     type = "leases"
-    help = "The leases of what engines gave away: showing, renewing and revoking them."
+    help = "Look up, renew and revoke the leases of dynamic secrets."
 
     def __init__(self, engines: Mapping[str, Engine]) -> None:
         self._engines = engines
-        terms: dict[str, Field] = {**_ID, "increment": Duration(help="How long it is to live from now on.")}
-        self.renewing = OperationSpec(self._renew, "Let a lease live longer, from now on.", terms, in_turn=False)
-        self.revoking = OperationSpec(
-            self._revoke, "Take back what was given with a lease.", {**_ID, **_LATER}, in_turn=False
-        )
-        self.revoking_prefix = OperationSpec(self._revoke_prefix, "Take back all leases below a path.", _LATER)
+        terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
+        self.renewing = OperationSpec(self._renew, "Renew a lease.", terms, in_turn=False)
+        self.revoking = OperationSpec(self._revoke, "Revoke a lease and its secret.", {**_ID, **_SYNC}, in_turn=False)
+        self.revoking_prefix = OperationSpec(self._revoke_prefix, "Revoke all leases under a path prefix.", _SYNC)
         self.revoking_force = OperationSpec(
-            self._revoke_force, "End all leases below a path, even when their engines fail."
+            self._revoke_force,
+            "Remove all leases under a path prefix, even if their engines fail to revoke the secrets.",
         )
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
-            _path("", {Operation.READ: OperationSpec(_list_all, "List leases.", _TYPE)}, sudo=True),
+            _path("", {Operation.READ: OperationSpec(_list_all, "List the irrevocable leases.", _TYPE)}, sudo=True),
             _path("count", {Operation.READ: OperationSpec(_count, "Count leases by mount.", _TYPE)}),
             _path(
                 "lookup/{prefix...}",
-                {Operation.LIST: OperationSpec(_list, "List leases below a path.", PAGING)},
+                {Operation.LIST: OperationSpec(_list, "List the leases under a path prefix.", PAGING)},
                 sudo=True,
             ),
             _path("lookup", {Operation.UPDATE: OperationSpec(_lookup, "Look up a lease.", _ID)}),
@@ -121,107 +118,120 @@ class LeasesEngine:
             _path("revoke/{lease...}", {Operation.UPDATE: self.revoking}),
             _path("revoke-prefix/{prefix...}", {Operation.UPDATE: self.revoking_prefix}, sudo=True),
             _path("revoke-force/{prefix...}", {Operation.UPDATE: self.revoking_force}, sudo=True),
-            _path("tidy", {Operation.UPDATE: OperationSpec(_tidy, "Look at all leases now.")}, sudo=True),
+            _path(
+                "tidy",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        _tidy, "Check all leases now, and revoke those that have expired or lost their token."
+                    )
+                },
+                sudo=True,
+            ),
         )
 
     async def _renew(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        txn, view = _whole(tree)
-        entry = await _named(ctx, view)
+        txn, view = _txn_and_view(tree)
+        entry = await _require(ctx, view)
         if entry.state is not LeaseState.HELD:
-            raise FailedPrecondition("the lease is being revoked: ask for a new one")
+            raise FailedPrecondition("the lease is being revoked: request a new secret")
         if entry.acting_until is not None:
-            raise FailedPrecondition("what the lease is for is still being made: try again in a moment")
+            raise FailedPrecondition("the lease's secret is still being created: retry shortly")
         if not entry.renewable:
-            raise FailedPrecondition("the lease cannot be renewed: ask for a new one")
+            raise FailedPrecondition("the lease is not renewable: request a new secret")
         namespaces = await stored_namespaces(txn)
         namespaces.check_open(namespaces.locate("", entry.id).scope)
         ended, ends = await Holders(txn, ctx.now).ends(entry)
         if ended:
-            raise FailedPrecondition("the token that the lease was given to has ended, and the lease with it")
+            raise FailedPrecondition("the lease has ended because its token expired or was revoked")
         if entry.longest_s(ctx.now) <= 0:
-            raise FailedPrecondition("the lease has reached the end of its longest life: ask for a new one")
-        asked_s = ctx.data["increment"] or 0
+            raise FailedPrecondition("the lease has reached its maximum TTL: request a new secret")
+        increment_s = ctx.data["increment"] or 0
         try:
-            terms = await Calling(self._engines, ctx.random_bytes).renew(txn, entry, ctx.now, asked_s)
+            terms = await Calling(self._engines, ctx.random_bytes).renew(txn, entry, ctx.now, increment_s)
         except EngineFailed as failure:
             raise FailedPrecondition(
-                f"the engine did not renew the lease ({failure}): see to what it manages"
+                f"the engine failed to renew the lease ({failure}): check its external system"
             ) from None
-        after, wanted_s = entry, asked_s or entry.first_ttl_s
+        after, wanted_s = entry, increment_s or entry.first_ttl_s
         if terms is not None:
-            after, wanted_s = _on_terms(entry, terms), terms.ttl_s or wanted_s
+            after, wanted_s = _apply_terms(entry, terms), terms.ttl_s or wanted_s
         ttl_s = max(1, min(wanted_s, after.longest_s(ctx.now)))
         renewed = looked_at_next(msgspec.structs.replace(after, renewed=ctx.now, ttl_s=ttl_s), ends)
         store.change(view, entry, renewed)
-        cut = (f"the increment was cut to the longest that is allowed, {ttl_s} s",) if asked_s > ttl_s else ()
+        warnings = (f"the increment was capped at the maximum of {ttl_s} s",) if increment_s > ttl_s else ()
         return Response(
-            lease_id=_shown_id(ctx, renewed), lease_duration_s=ttl_s, renewable=renewed.renewable, warnings=cut
+            lease_id=_relative_id(ctx, renewed), lease_duration_s=ttl_s, renewable=renewed.renewable, warnings=warnings
         )
 
     async def _revoke(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        txn, view = _whole(tree)
+        txn, view = _txn_and_view(tree)
         entry = await _find(ctx, view)
-        if entry is None:  # as Vault: what is not there is revoked already
+        if entry is None:  # as in Vault, revoking a missing lease succeeds
             return Response()
         if ctx.data["sync"]:
-            await self._take_back(txn, [entry.id], ctx)
+            await self._revoke_now(txn, [entry.id], ctx)
         else:
             await expiration.mark(txn, [entry.id], ctx.now, again=True)
         return Response()
 
     async def _revoke_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        txn, view = _whole(tree)
+        txn, view = _txn_and_view(tree)
         prefix = _prefix(ctx)
         tokens = await revoke_tokens(ctx, txn, ctx.fields["prefix"].strip("/"))
-        if not await _below(view, prefix, 1):
+        if not await _ids_under(view, prefix, 1):
             return _tokens_revoked(tokens)
         if not ctx.data["sync"]:
             await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix), ctx.random_bytes)
             return Response(
-                warnings=("the leases are being revoked; those that cannot be are counted by sys/leases/count",)
+                warnings=(
+                    (
+                        "the leases are being revoked in the background; sys/leases/count reports any that cannot be"
+                        " revoked"
+                    ),
+                )
             )
-        ids = await _below(view, prefix, SYNC_MAX + 1)
+        ids = await _ids_under(view, prefix, SYNC_MAX + 1)
         if len(ids) > SYNC_MAX:
-            raise FailedPrecondition(f"there are over {SYNC_MAX} leases below this path: revoke them without sync")
-        await self._take_back(txn, ids, ctx)
+            raise FailedPrecondition(f"there are over {SYNC_MAX} leases under this prefix: revoke them without sync")
+        await self._revoke_now(txn, ids, ctx)
         return Response()
 
     async def _revoke_force(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        txn, view = _whole(tree)
+        txn, view = _txn_and_view(tree)
         tokens = await revoke_tokens(ctx, txn, ctx.fields["prefix"].strip("/"))
-        if not await _below(view, _prefix(ctx), 1):
+        if not await _ids_under(view, _prefix(ctx), 1):
             return _tokens_revoked(tokens)
         await revocation_jobs.add(view, revocation_jobs.Job(prefix=_prefix(ctx), force=True), ctx.random_bytes)
         return Response(
-            warnings=("the leases end whatever their engines say: see that what was given with them is of no use",)
+            warnings=("the leases are removed even if revocation fails: verify that their secrets no longer work",)
         )
 
-    async def _take_back(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> None:
-        calling, view = Calling(self._engines, ctx.random_bytes), txn.view(LEASES_PREFIX)
+    async def _revoke_now(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> None:
+        caller, view = Calling(self._engines, ctx.random_bytes), txn.view(LEASES_PREFIX)
         for lease_id in ids:
             entry = await store.load(view, lease_id)
             if entry is None:
                 continue
             try:
-                await calling.revoke(txn, entry, ctx.now)
+                await caller.revoke(txn, entry, ctx.now)
             except EngineFailed as failure:
                 raise FailedPrecondition(
-                    f"the engine did not take back what was given ({failure}): see to what it manages and try again, or"
-                    " revoke without sync, so that it is tried again by itself"
+                    f"the engine failed to revoke the secret ({failure}): check its external system and retry,"
+                    " or revoke without sync so that it is retried automatically"
                 ) from None
             taken_back(view, entry, ctx.now)
 
 
 def _tokens_revoked(found: int | None) -> Response:
-    """The answer where no lease is below the path. found: as `revoke_tokens` says it."""
+    """Return the response for a prefix without leases. found: the result of `revoke_tokens`."""
     if found is None:
-        return Response(warnings=("the tokens below this path are being revoked",))
-    nothing = ("nothing was revoked: no lease and no token is below this path",)
+        return Response(warnings=("the tokens under this prefix are being revoked",))
+    nothing = ("nothing was revoked: there are no leases or tokens under this prefix",)
     return Response(data={"revoked": found}, warnings=() if found else nothing)
 
 
-def _on_terms(entry: LeaseEntry, terms: NewLease) -> LeaseEntry:
-    """A lease on the terms that its engine renews it on."""
+def _apply_terms(entry: LeaseEntry, terms: NewLease) -> LeaseEntry:
+    """Return a lease with the terms that its engine returned from a renewal."""
     return msgspec.structs.replace(
         entry,
         max_ttl_s=min(terms.max_ttl_s or entry.max_ttl_s, entry.max_ttl_s),
@@ -231,10 +241,10 @@ def _on_terms(entry: LeaseEntry, terms: NewLease) -> LeaseEntry:
 
 
 async def _lookup(ctx: HandlerContext, tree: StorageView) -> Response:
-    entry = await _named(ctx, _whole(tree)[1])
+    entry = await _require(ctx, _txn_and_view(tree)[1])
     return Response(
         data={
-            "id": _shown_id(ctx, entry),
+            "id": _relative_id(ctx, entry),
             "issue_time": rfc3339(entry.issued),
             "expire_time": rfc3339(entry.expires),
             "last_renewal": None if entry.renewed is None else rfc3339(entry.renewed),
@@ -248,28 +258,28 @@ async def _lookup(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
-    _, view = _whole(tree)
+    _, view = _txn_and_view(tree)
     prefix = _prefix(ctx)
     page = await select_page(ctx, lambda after: scan(view, f"entry/{prefix}" if prefix else "entry", after))
     if not page.keys and not ctx.data["after"]:
-        raise NotFound("there are no leases below this path")
+        raise NotFound("there are no leases under this prefix")
     complete = ctx.data["limit"] is None and not ctx.data["after"]
     return Response(data={"keys": sorted(page.keys) if complete else page.keys}, warnings=page.warnings)
 
 
 async def _tidy(ctx: HandlerContext, tree: StorageView) -> Response:
-    _, view = _whole(tree)
+    _, view = _txn_and_view(tree)
     await revocation_jobs.add(
         view, revocation_jobs.Job(prefix=ctx.scope.path.removesuffix("/"), tidy=True), ctx.random_bytes
     )
-    return Response(warnings=("all leases are being looked at, in the background",))
+    return Response(warnings=("all leases are being checked in the background",))
 
 
 async def _count(ctx: HandlerContext, tree: StorageView) -> Response:
-    txn, view = _whole(tree)
+    txn, view = _txn_and_view(tree)
     counts: Counter[str] = Counter()
     if ctx.data["type"] == "all":
-        for mount in await _all(view, "mount"):
+        for mount in await _all_keys(view, "mount"):
             first = [await view.get(f"mount/{mount}/{ref}") for ref in await view.list(f"mount/{mount}", limit=1)]
             entry = await store.load(view, first[0].decode()) if first and first[0] else None
             if entry is not None and _within(ctx, entry):
@@ -281,15 +291,15 @@ async def _count(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 async def _list_all(ctx: HandlerContext, tree: StorageView) -> Response:
-    """As Vault's: those that could not be revoked. Others are listed by sys/leases/lookup."""
+    """List the irrevocable leases, as Vault does. sys/leases/lookup lists the others."""
     if ctx.data["type"] == "all":
         raise InvalidArgument(
             "only irrevocable leases are listed here: list others at sys/leases/lookup/", field="type"
         )
-    found = (await _irrevocable(ctx, _whole(tree)[1]))[: ctx.data["limit"]]
+    found = (await _irrevocable(ctx, _txn_and_view(tree)[1]))[: ctx.data["limit"]]
     leases = [
         {
-            "lease_id": _shown_id(ctx, entry),
+            "lease_id": _relative_id(ctx, entry),
             "mount": _relative(ctx, entry.mount_path),
             "tries": entry.tries,
             "error": entry.problem,
@@ -302,7 +312,7 @@ async def _list_all(ctx: HandlerContext, tree: StorageView) -> Response:
 
 async def _irrevocable(ctx: HandlerContext, view: StorageView) -> list[LeaseEntry]:
     found = []
-    async for ref in paced(await _all(view, "irrevocable")):
+    async for ref in paced(await _all_keys(view, "irrevocable")):
         name = await view.get(f"irrevocable/{ref}")
         entry = None if name is None else await store.load(view, name.decode())
         if entry is not None and _within(ctx, entry):
@@ -310,17 +320,17 @@ async def _irrevocable(ctx: HandlerContext, view: StorageView) -> list[LeaseEntr
     return found
 
 
-async def _all(view: StorageView, path: str) -> list[str]:
+async def _all_keys(view: StorageView, path: str) -> list[str]:
     names: list[str] = []
     while page := await view.list(path, after=names[-1] if names else "", limit=_COUNTED_PAGE):
         names.extend(name.removesuffix("/") for name in page)
-        await asyncio.sleep(0)  # counting a million must not keep others waiting
+        await asyncio.sleep(0)  # let other tasks run during a long count
         if len(names) >= COUNTED_MAX:
             break
     return names
 
 
-async def _below(view: StorageView, prefix: str, limit: int) -> list[str]:
+async def _ids_under(view: StorageView, prefix: str, limit: int) -> list[str]:
     walk, ids = revocation_jobs.Walk(f"entry/{prefix}" if prefix else "entry"), list[str]()
     while len(ids) < limit and (paths := await walk.page(view, limit)):
         ids.extend(path.removeprefix("entry/") for path in paths)
@@ -332,31 +342,31 @@ def _path(pattern: str, operations: Mapping[Operation, OperationSpec], *, sudo: 
     return PathSpec(pattern, operations, next(iter(operations.values())).help, captures=captures, sudo=sudo, tree=True)
 
 
-def _whole(tree: StorageView) -> tuple[Transaction, StorageView]:
+def _txn_and_view(tree: StorageView) -> tuple[Transaction, StorageView]:
     assert isinstance(tree, Transaction)
     return tree, tree.view(LEASES_PREFIX)
 
 
 async def _find(ctx: HandlerContext, view: StorageView) -> LeaseEntry | None:
-    """The lease that a request names; None when there is none."""
-    given = ctx.data["lease_id"] or ctx.fields.get("lease", "")
-    if not given:
-        raise InvalidArgument("give the lease's id", field="lease_id")
+    """Return the lease that a request names, or None."""
+    lease_id = ctx.data["lease_id"] or ctx.fields.get("lease", "")
+    if not lease_id:
+        raise InvalidArgument("lease_id is required", field="lease_id")
     try:
-        return await store.load(view, ctx.scope.path + given.strip("/"))
+        return await store.load(view, ctx.scope.path + lease_id.strip("/"))
     except InvalidArgument:
-        return None  # no path, and so no lease's id
+        return None  # not a valid path, so not a lease ID
 
 
-async def _named(ctx: HandlerContext, view: StorageView) -> LeaseEntry:
+async def _require(ctx: HandlerContext, view: StorageView) -> LeaseEntry:
     entry = await _find(ctx, view)
     if entry is None:
-        raise NotFound("there is no such lease: it has ended, or was never given")
+        raise NotFound("no such lease: it has expired, was revoked or never existed")
     return entry
 
 
 def _prefix(ctx: HandlerContext) -> str:
-    """The prefix that a request names, from the root."""
+    """Return the request's prefix as a full path from the root namespace."""
     return (ctx.scope.path + ctx.fields["prefix"]).strip("/")
 
 
@@ -368,5 +378,5 @@ def _relative(ctx: HandlerContext, path: str) -> str:
     return path.removeprefix(ctx.scope.path)
 
 
-def _shown_id(ctx: HandlerContext, entry: LeaseEntry) -> str:
+def _relative_id(ctx: HandlerContext, entry: LeaseEntry) -> str:
     return _relative(ctx, entry.id)

@@ -1,4 +1,4 @@
-"""What is stored of a lease."""
+"""The stored lease entry."""
 
 from __future__ import annotations
 
@@ -11,8 +11,12 @@ from holdfast.storage.decoding import FORMAT, decode_record
 
 
 class LeaseState(enum.StrEnum):
-    """HELD: it lives. REVOKING: it is being taken back, and cannot be renewed any more. IRREVOCABLE: that failed too
-    often; an operator has to see to it."""
+    """The state of a lease.
+
+    HELD: active.
+    REVOKING: being revoked, and no longer renewable.
+    IRREVOCABLE: revocation failed too many times, and an operator must intervene.
+    """
 
     HELD = "held"
     REVOKING = "revoking"
@@ -20,26 +24,26 @@ class LeaseState(enum.StrEnum):
 
 
 class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """Durations are in seconds.
+    """A stored lease. Durations are in seconds.
 
-    id: the path that gave it, from the root, and a random name.
-    ttl_s: how long it lives from `renewed`, or from `issued` while it never was.
-    first_ttl_s: what it was given with.
-    max_ttl_s: it never lives longer than this, counted from `issued`.
-    token: the hash of the token that it was given to, and ends with.
-    tokens: where that token's store is.
-    token_ends: when a token ends that is not stored; `token` is then the stored one that it was made with, if any.
-    auth_mount: the id of the auth method that a token that is not stored came of, if any; it ends with its mount.
-    mount: the mount's UUID.
-    mount_type, mount_path, mount_view, options: as they were when the lease was given.
-    generation: how many revocations by prefix there had been when it was given.
-    private: the engine's own, JSON.
-    due: the moment that its place in the order of time says.
-    tries: failed ones.
-    problem: the kind of the last failure.
-    force: it ends even when the engine fails.
-    acting_until: until when the act that makes what it is for may take effect, while that is not confirmed (see
-        `plugin/acting.py`). It then ends soon, and has its own terms only once it is.
+    id: the full path that issued the lease, followed by a random name.
+    ttl_s: the TTL, counted from `renewed`, or from `issued` if the lease was never renewed.
+    first_ttl_s: the initial TTL.
+    max_ttl_s: the maximum lifetime, counted from `issued`.
+    token: the hash of the owning token. The lease is revoked with it.
+    tokens: the storage prefix of that token's store.
+    token_ends: the expiration of an owning batch token. `token` is then its parent, if any.
+    auth_mount: the UUID of the auth method that issued an owning batch token. Disabling it revokes the lease.
+    mount: the UUID of the issuing mount.
+    mount_type, mount_path, mount_view, options: the mount's properties when the lease was issued.
+    generation: the number of prefix revocations before the lease was issued.
+    private: the engine's own data, as JSON.
+    due: the time under which the lease is indexed for its next check or revocation attempt.
+    tries: the number of failed revocation attempts.
+    problem: the error class of the last failure.
+    force: remove the lease even if the engine fails.
+    acting_until: while the side effect that creates the secret is unconfirmed, the latest time at which it can take
+        effect (see `plugin/acting.py`). Until it is confirmed, the lease has a short provisional TTL.
     """
 
     id: str
@@ -70,20 +74,20 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def ref(self) -> str:
-        """Its random name, unique by itself."""
+        """The random last segment of the ID, which is unique on its own."""
         return self.id.rpartition("/")[2]
 
     @property
     def expires(self) -> datetime:
-        """When it ends."""
+        """The expiration time."""
         return (self.renewed or self.issued) + timedelta(seconds=self.ttl_s)
 
     def remaining_s(self, now: datetime) -> int:
-        """Whole seconds until it ends; 0 when it has."""
+        """Return the whole seconds until expiration, or 0 if the lease has expired."""
         return max(0, int((self.expires - now).total_seconds()))
 
     def longest_s(self, now: datetime) -> int:
-        """How long it may live from now at most, in seconds."""
+        """Return the maximum remaining lifetime in seconds."""
         return max(0, int(self.max_ttl_s - (now - self.issued).total_seconds()))
 
     def __repr__(self) -> str:
@@ -91,10 +95,10 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def encode(entry: LeaseEntry) -> bytes:
-    """The stored form."""
+    """Return the stored form."""
     return msgspec.msgpack.encode(entry)
 
 
 def decode(record: bytes) -> LeaseEntry:
-    """Raises Corruption."""
+    """Decode a stored record. Raises Corruption."""
     return decode_record(record, LeaseEntry, "a lease's record")

@@ -1,5 +1,6 @@
-"""Which leases end: those whose time is over or whose token is, and all below a prefix, of a mount or of a token. What
-is done here is to mark them; `expiration_manager.py` has the engines take them back.
+"""Marks leases for revocation: expired ones, those whose token is invalid, and all of a prefix, mount or token.
+
+`expiration_manager.py` then calls the engines to revoke the marked leases.
 """
 
 from __future__ import annotations
@@ -18,24 +19,27 @@ from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
 
 PAGE = 50
-"""How many leases one transaction looks at or marks: as many fit into a batch, however much the engines keep with them.
-Not fewer, since reads wait for what is being written, however little it is."""
+"""The number of leases that one transaction checks or marks. This many fit in a batch at the maximum private data size.
+A smaller page would not help, because reads wait for a write whatever its size.
+"""
 
 _ROOM_BYTES = MAX_BATCH_BYTES // 2
 
 
 async def look(txn: Transaction, ids: Sequence[str], now: datetime) -> None:
-    """Look at leases that are due: mark those that have ended, and put the others where they are due next. What is more
-    than one transaction holds stays as it is, which PAGE of them never are."""
+    """Check due leases: mark those that have ended and reschedule the others.
+
+    Leases beyond the capacity of one transaction are left unchanged. The first PAGE leases always fit.
+    """
     view, holders = txn.view(LEASES_PREFIX), Holders(txn, now)
-    for turn, lease_id in enumerate(ids, 1):
-        if turn > PAGE and txn.written_bytes >= _ROOM_BYTES:
+    for count, lease_id in enumerate(ids, 1):
+        if count > PAGE and txn.written_bytes >= _ROOM_BYTES:
             return
-        await make_way(turn)
+        await make_way(count)
         entry = await store.load(view, lease_id)
         if entry is None or entry.state is not LeaseState.HELD:
             continue
-        if entry.expires <= now:  # whatever its token does, which many may be using
+        if entry.expires <= now:  # skip reading the token, which may be in heavy use
             store.to_revoke(view, entry, now)
             continue
         ended, ends = await holders.ends(entry)
@@ -55,12 +59,15 @@ async def mark(
     again: bool = False,
     force: bool = False,
 ) -> None:
-    """Mark leases, whether they have ended or not. before: only those of earlier generations (see
-    `revocation_jobs.py`). again: those that could not be taken back are tried anew, too. force: they end even when
-    their engines fail."""
+    """Mark leases for revocation, whether or not they have expired.
+
+    before: mark only leases of earlier generations (see `revocation_jobs.py`).
+    again: also retry irrevocable leases.
+    force: remove the leases even if their engines fail.
+    """
     view = txn.view(LEASES_PREFIX)
-    for turn, lease_id in enumerate(ids, 1):
-        await make_way(turn)
+    for count, lease_id in enumerate(ids, 1):
+        await make_way(count)
         entry = await store.load(view, lease_id)
         if entry is None or (before is not None and entry.generation >= before):
             continue
@@ -70,8 +77,7 @@ async def mark(
 
 
 async def mark_page(txn: Transaction, index: str, now: datetime, *, after: str) -> str:
-    """Mark a page of the leases that an index names ("mount/<uuid>", "token/<hash>"). Returns where to go on; empty at
-    the end."""
+    """Mark one page of the leases in an index ("mount/<uuid>" or "token/<hash>"). Return the next cursor, or ""."""
     view = txn.view(LEASES_PREFIX)
     refs = await view.list(index, after=after, limit=PAGE)
     names = [await view.get(f"{index}/{ref}") for ref in refs]
@@ -80,12 +86,12 @@ async def mark_page(txn: Transaction, index: str, now: datetime, *, after: str) 
 
 
 async def any_left(txn: Transaction, index: str) -> bool:
-    """Whether an index names any lease."""
+    """Return whether an index contains any lease."""
     return bool(await txn.view(LEASES_PREFIX).list(index, limit=1))
 
 
 def failed(entry: LeaseEntry, problem: str, *, tries_max: int, again: datetime) -> LeaseEntry:
-    """A lease after one more revocation of it failed. again: when it is to be tried next."""
+    """Return a lease updated for one more failed revocation. again: the time of the next attempt."""
     tries = entry.tries + 1
     state = LeaseState.IRREVOCABLE if tries >= tries_max else LeaseState.REVOKING
     return msgspec.structs.replace(entry, tries=tries, problem=problem[:64], state=state, due=again)

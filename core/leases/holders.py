@@ -1,4 +1,4 @@
-"""Whether the token that a lease was given to still stands, and when it ends."""
+"""Determines whether the token that owns a lease is still valid, and when it expires."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from holdfast.storage.transaction import Transaction
 
 
 class Holders:
-    """The holders of leases as of a transaction, whichever namespaces they are of. now: the wall clock, UTC."""
+    """Looks up the tokens that own leases, in any namespace, in one transaction. now: the current UTC time."""
 
     def __init__(self, txn: Transaction, now: datetime) -> None:
         self._txn = txn
@@ -22,7 +22,7 @@ class Holders:
         self._mounted: dict[str, frozenset[str]] = {}
 
     async def ends(self, entry: LeaseEntry) -> tuple[bool, datetime | None]:
-        """Whether a lease's holder has ended, and when it will; None for never."""
+        """Return whether a lease's token is invalid, and otherwise when it expires (None for never)."""
         if entry.token_ends is not None and entry.token_ends <= self._now:
             return True, None
         if not entry.token and not entry.auth_mount:
@@ -32,11 +32,11 @@ class Holders:
             return True, None
         if not entry.token:
             return False, entry.token_ends
-        found = await standing(self._txn.view(entry.tokens), entry.token, self._now, mounted)
-        return (True, None) if found is None else (False, earlier(found.ends, entry.token_ends))
+        token = await standing(self._txn.view(entry.tokens), entry.token, self._now, mounted)
+        return (True, None) if token is None else (False, earlier(token.ends, entry.token_ends))
 
     async def _auth_methods(self, tokens: str) -> frozenset[str]:
-        """The ids of the auth methods of the namespace whose tokens are at a prefix; none when it is gone."""
+        """Return the auth method UUIDs of the namespace with this token prefix; empty if the namespace was deleted."""
         if tokens not in self._mounted:
             record = await self._txn.get(scope_of_local(tokens).shared(MOUNTS_NAME))
             self._mounted[tokens] = frozenset() if record is None else MountTable.decode(record).auth_uuids
@@ -44,12 +44,12 @@ class Holders:
 
 
 def looked_at_next(entry: LeaseEntry, token_ends: datetime | None) -> LeaseEntry:
-    """The lease, to be looked at when it ends or when its token does as things stand, whichever comes first."""
+    """Return the lease, scheduled for the earlier of its own expiration and its token's."""
     due = earlier(entry.expires, token_ends)
     assert due is not None
     return msgspec.structs.replace(entry, due=due)
 
 
 def earlier(one: datetime | None, other: datetime | None) -> datetime | None:
-    """The earlier of two ends, where None stands for never."""
+    """Return the earlier of two times, where None means never."""
     return min(one, other) if one is not None and other is not None else one or other

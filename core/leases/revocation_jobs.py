@@ -1,8 +1,8 @@
-"""Revocations of more leases than one transaction can mark: stored, so that whoever leads next goes on with them.
+"""Revocation jobs, for more leases than one transaction can mark. They are stored, so the next leader continues them.
 
-Leases that are given after such a revocation are none of its. No clock shows which those are, since that of the leader
-before may have been ahead: revocations are counted, each lease keeps the count that it was given under, and the count
-is among what giving one depends on.
+A job must not revoke leases issued after it. Timestamps cannot decide that, because a previous leader's clock may have
+been ahead. Instead each job increments a generation counter, each lease stores the generation in which it was issued,
+and the counter is a precondition of issuing a lease.
 """
 
 from __future__ import annotations
@@ -20,15 +20,17 @@ from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
 JOBS_MAX = 1000
-"""How many may be under way."""
+"""The maximum number of pending jobs."""
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):
-    """before: leases of this generation and later ones are none of its; None for all.
-    prefix: the path that the leases' ids begin with, whole segments; "" for all.
-    mount: the UUID of the mount that gave them, or of the auth method that their holders came of, in place of a prefix.
-    force: they end even when their engines fail.
-    tidy: only those that have ended anyway.
+    """A stored revocation job.
+
+    before: only leases of earlier generations are affected; None for all.
+    prefix: the prefix of the lease IDs, in whole segments; "" for all.
+    mount: instead of a prefix, the UUID of the issuing mount or of the auth method of the owning tokens.
+    force: remove the leases even if their engines fail.
+    tidy: revoke only leases that have already ended.
     """
 
     before: int | None = None
@@ -43,14 +45,14 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def generation(view: StorageView) -> int:
-    """Which generation leases belong to that are given now."""
+    """Return the generation of newly issued leases."""
     return int(await view.get("generation") or b"0")
 
 
 async def add(view: StorageView, job: Job, random_bytes: Callable[[int], bytes]) -> None:
-    """Store a job, for leases that have been given by now. Raises Overloaded when there are too many."""
+    """Store a job for the leases issued so far. Raises Overloaded if there are too many jobs."""
     if len(await view.list("job", limit=JOBS_MAX)) >= JOBS_MAX:
-        raise Overloaded(f"{JOBS_MAX} revocations by prefix are under way, as many as may be: wait for some of them")
+        raise Overloaded(f"the limit of {JOBS_MAX} pending prefix revocations is reached: wait for some to finish")
     if not job.tidy:
         before = await generation(view) + 1
         job = msgspec.structs.replace(job, before=before)
@@ -59,8 +61,10 @@ async def add(view: StorageView, job: Job, random_bytes: Callable[[int], bytes])
 
 
 async def end_mount(txn: Transaction, uuid: str) -> bool:
-    """Have all leases taken back of a mount that is gone, an engine's or an auth method's. Returns whether that is
-    noted already."""
+    """Add a job that revokes all leases of a disabled secrets engine or auth method.
+
+    Return whether it already existed.
+    """
     view, name = txn.view(LEASES_PREFIX), f"job/mount-{uuid}"
     if await view.get(name) is not None:
         return True
@@ -69,7 +73,7 @@ async def end_mount(txn: Transaction, uuid: str) -> bool:
 
 
 async def first(view: StorageView) -> tuple[str, Job] | None:
-    """The name of a job that is to be done, and the job."""
+    """Return the name and content of a pending job, or None."""
     for name in await view.list("job", limit=1):
         record = await view.get(f"job/{name}")
         if record is not None:
@@ -82,13 +86,15 @@ def _decode(record: bytes) -> Job:
 
 
 class Walk:
-    """The leaves of trees, a page at a time, each page in a transaction of its own. Only where it stands is kept."""
+    """Walks the leaves of storage trees a page at a time. It holds only a cursor, so each page can use a new
+    transaction.
+    """
 
     def __init__(self, *roots: str) -> None:
         self._open = [(root, "") for root in roots]
 
     async def page(self, view: StorageView, limit: int) -> list[str]:
-        """Up to `limit` (and one) paths that hold a record; empty at the end."""
+        """Return up to `limit` + 1 record paths; empty at the end."""
         while self._open:
             path, after = self._open.pop()
             names = await view.list(path, after=after, limit=limit)
@@ -102,7 +108,7 @@ class Walk:
 
 
 class Doing:
-    """A job under way on this leader. After a conflict it begins anew: what is marked already is passed over."""
+    """A job in progress on this leader. After a conflict it restarts and skips the leases that are already marked."""
 
     def __init__(self, name: str, job: Job) -> None:
         self.name = name
@@ -110,7 +116,7 @@ class Doing:
         self._walk = Walk(*_roots(job))
 
     async def piece(self, txn: Transaction, now: datetime) -> bool:
-        """Mark a page, or end the job. Returns whether it goes on."""
+        """Mark one page of leases, or delete the finished job. Return whether the job continues."""
         view = txn.view(LEASES_PREFIX)
         paths = await self._walk.page(view, expiration.PAGE)
         if not paths:

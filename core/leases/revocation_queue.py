@@ -1,6 +1,6 @@
-"""Leases that are to be taken back and that this leader has found, mount by mount, and how many may be begun: so many a
-second, and so many of one mount at a time, so that one whose system hangs keeps no other waiting. Pure: time is passed
-in.
+"""The leader's in-memory queue of pending revocations, per mount, with rate and concurrency limits.
+
+The per-mount limits keep a hanging external system from delaying other mounts. Time is passed in.
 """
 
 from __future__ import annotations
@@ -10,29 +10,31 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 TOGETHER_MAX = 25
-"""How many leases one transaction takes back, of an engine that acts on nothing but its view."""
+"""The maximum number of leases in one revocation batch."""
 
 PAGE_S = 1.0
-"""A page that takes longer is followed by one half as large, since its system may do nothing else meanwhile, such as
-making a user that somebody waits for."""
+"""A slower batch halves the next batch's size, because the external system may be blocked for other work, such as
+creating a user for a waiting client.
+"""
 
 RUNNING_MAX, CALLS_MAX_MOUNT, PAGES_MAX_MOUNT = 256, 32, 2
-"""How many revocations are under way at most: of all mounts; of one whose engine is called lease by lease; and pages of
-leases of one whose engine takes back many together. A mount begins one only while it has fewer under way than are free,
-so that those whose engines hang leave room for others."""
+"""Concurrency limits: revocations in total, single revocations per mount, and batches per mount. A mount starts one
+only while it has fewer running than there are free slots, so hanging engines leave capacity for others.
+"""
 
 BURST_MAX, BURST_S = 25, 0.1
-"""How many are begun at once after a rest, or so many seconds' worth if that is more: those that ended together are not
-to come all at once."""
+"""The burst size after an idle period: this many revocations, or this many seconds' worth if that is more. It spreads
+out leases that expired together.
+"""
 
 RATE_MIN_PER_S = 10
-"""However busy the node is, so many are begun a second, unless it is configured to begin fewer."""
+"""The minimum rate under load, unless the configured limit is lower."""
 
 _WEIGHT = 0.2
-"""Of the latest lateness of the event loop in its average."""
+"""The weight of the latest sample in the moving average of event loop lag."""
 
 QUEUED_MAX = 500
-"""How many of one mount are kept here; the others wait where they are stored."""
+"""The maximum number of queued leases per mount. The rest wait in storage."""
 
 
 @dataclass
@@ -43,13 +45,16 @@ class _Mount:
     page: int = TOGETHER_MAX
 
     def ready(self, free: int) -> bool:
-        """Whether one more may be begun, while so many are free."""
+        """Return whether another revocation may start, given the number of free slots."""
         return bool(self.queued) and self.running < min(free, PAGES_MAX_MOUNT if self.together else CALLS_MAX_MOUNT)
 
 
 class Waiting:
-    """See the module. rate_per_s: how many leases are begun a second at most; after a rest, see BURST_MAX. Fewer are
-    while the node has other work, see `adapt`. clock_s: monotonic."""
+    """Schedules revocations fairly across mounts.
+
+    rate_per_s: the limit on leases started per second. See BURST_MAX for bursts and `adapt` for the rate under load.
+    clock_s: the monotonic time.
+    """
 
     def __init__(self, rate_per_s: float, clock_s: float) -> None:
         self._rate_per_s = self._rate_max_per_s = rate_per_s
@@ -62,26 +67,30 @@ class Waiting:
         self._running = 0
 
     def room(self, mount: str) -> int:
-        """How many of a mount's leases are to be looked for; 0 while enough are here. Those under way or put off are
-        among what is found, and have to be counted in."""
-        known = self._mounts.get(mount)
-        aside = len(self._put_off)
-        if known is None:
-            return QUEUED_MAX + aside
-        return QUEUED_MAX + aside + known.running * TOGETHER_MAX if len(known.queued) < QUEUED_MAX // 2 else 0
+        """Return how many of a mount's leases to fetch, or 0 if enough are queued.
+
+        The number includes running and postponed leases, because a scan returns those too.
+        """
+        state = self._mounts.get(mount)
+        postponed = len(self._put_off)
+        if state is None:
+            return QUEUED_MAX + postponed
+        return QUEUED_MAX + postponed + state.running * TOGETHER_MAX if len(state.queued) < QUEUED_MAX // 2 else 0
 
     def add(self, mount: str, ids: Sequence[str], clock_s: float, *, together: bool) -> None:
-        """Leases of a mount that were found, the longest due first; known ones and those put off are passed over."""
+        """Queue a mount's pending leases, oldest first. Queued, running and postponed leases are skipped."""
         self._put_off = {lease_id: at_s for lease_id, at_s in self._put_off.items() if at_s > clock_s}
-        found = [lease_id for lease_id in ids if lease_id not in self._known and lease_id not in self._put_off]
-        if found:
-            known = self._mounts.setdefault(mount, _Mount(together))
-            known.together = together
-            known.queued.extend(found)
-            self._known.update(found)
+        new_ids = [lease_id for lease_id in ids if lease_id not in self._known and lease_id not in self._put_off]
+        if new_ids:
+            state = self._mounts.setdefault(mount, _Mount(together))
+            state.together = together
+            state.queued.extend(new_ids)
+            self._known.update(new_ids)
 
     def next(self, clock_s: float) -> tuple[str, list[str]] | None:
-        """A mount and its leases that are to be begun, the mounts in turn; None when none may be. Then call `ended`."""
+        """Return the next mount, round-robin, and the leases to revoke, or None if none may start. Call `ended`
+        afterwards.
+        """
         gained = (clock_s - self._budget_at_s) * self._rate_per_s
         self._budget, self._budget_at_s = min(self._burst, self._budget + gained), clock_s
         if self._budget < 1:
@@ -89,39 +98,38 @@ class Waiting:
         for name, mount in self._mounts.items():
             page = max(1, min(mount.page, int(self._rate_max_per_s / 10)))
             if mount.together and self._budget < min(page, len(mount.queued)):
-                continue  # a page costs little more than a lease: it is not begun in pieces
+                continue  # a batch costs little more than one lease, so wait for a full one
             if mount.ready(RUNNING_MAX - self._running):
                 count = min(mount.page if mount.together else 1, int(self._budget), len(mount.queued))
                 ids = [mount.queued.popleft() for _ in range(count)]
                 mount.running += 1
                 self._running += 1
                 self._budget -= count
-                self._mounts[name] = self._mounts.pop(name)  # the last in turn
+                self._mounts[name] = self._mounts.pop(name)  # move to the back
                 return name, ids
         return None
 
     def adapt(self, late_s: float) -> None:
-        """Begin fewer a second the later the event loop is, which requests wait for, too: 100 where it is 10 ms late on
-        average, 10 where it is 100 ms."""
+        """Lower the rate as event loop lag grows: 100 per second at an average lag of 10 ms, and 10 at 100 ms."""
         self._late_s += (late_s - self._late_s) * _WEIGHT
         self._rate_per_s = min(self._rate_max_per_s, max(RATE_MIN_PER_S, 1 / max(self._late_s, 1e-6)))
 
     def put_off(self, ids: Sequence[str], until_s: float) -> None:
-        """Begin none of these before, however often they are found."""
+        """Postpone these leases until `until_s`, even if a scan finds them again."""
         self._put_off.update(dict.fromkeys(ids, until_s))
 
     def ended(self, mount: str, ids: Sequence[str], took_s: float = 0.0) -> None:
-        """What `next` gave is done, well or not, after so many seconds."""
+        """Record that a batch from `next` has finished, successfully or not, after `took_s` seconds."""
         self._running -= 1
         self._known.difference_update(ids)
-        known = self._mounts[mount]
-        known.running -= 1
-        known.page = max(1, len(ids) // 2) if took_s > PAGE_S else min(TOGETHER_MAX, known.page + 1)
-        if not known.running and not known.queued:
+        state = self._mounts[mount]
+        state.running -= 1
+        state.page = max(1, len(ids) // 2) if took_s > PAGE_S else min(TOGETHER_MAX, state.page + 1)
+        if not state.running and not state.queued:
             del self._mounts[mount]
 
     def clear(self) -> None:
-        """Forget what is not under way."""
+        """Drop all queued leases that are not running."""
         for name, mount in list(self._mounts.items()):
             self._known.difference_update(mount.queued)
             mount.queued.clear()
@@ -130,14 +138,14 @@ class Waiting:
 
     @property
     def rate_per_s(self) -> float:
-        """How many may be begun a second as things stand."""
+        """The current limit on leases started per second."""
         return self._rate_per_s
 
     @property
     def busy(self) -> bool:
-        """Whether anything waits here or is under way."""
+        """Whether any revocation is queued or running."""
         return bool(self._mounts)
 
     def queued(self, mount: str) -> int:
-        """How many of a mount wait here."""
+        """Return the number of queued leases of a mount."""
         return len(self._mounts[mount].queued) if mount in self._mounts else 0

@@ -1,16 +1,16 @@
-"""Where leases are, and in which orders they can be found. One transaction changes a lease and all that names it.
+"""Lease storage and its indexes. A lease and its index entries always change in one transaction.
 
 entry/<id>                     the lease
-due/<slot>/<ref>               its id: lives until about then (see `times.slot`)
-revoke/<uuid>/<slot>/<ref>     its id: of that mount, to be taken back then
-token/<hash>/<ref>             its id: ends with that token
-auth/<uuid>/<ref>              its id: ends with that auth method, which its token, not stored itself, came of
-mount/<uuid>/<ref>             its id: given by that mount
-irrevocable/<ref>              its id: could not be taken back
-job/<name>                     a prefix below which all leases are to be taken back (see `revocation_jobs.py`)
-generation                     how many such revocations there have been; absent for none
+due/<slot>/<ref>               its ID, by the time of its next check (see `times.slot`)
+revoke/<uuid>/<slot>/<ref>     its ID, by mount and time of the next revocation attempt
+token/<hash>/<ref>             its ID, by owning token
+auth/<uuid>/<ref>              its ID, by the auth method of its owning batch token
+mount/<uuid>/<ref>             its ID, by issuing mount
+irrevocable/<ref>              its ID, if revocation has failed permanently
+job/<name>                     a pending revocation job (see `revocation_jobs.py`)
+generation                     the number of prefix revocations so far; absent for 0
 
-All of it under `local/lease/`: leases belong to one cluster.
+All records are under `local/lease/`, because leases belong to one cluster.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ from holdfast.storage.transaction import Transaction
 LEASES_PREFIX = "local/lease"
 
 _NUMBERS_MAX = 10_000
-"""Of days, which are the most, as many as the longest life of a lease has."""
+"""The maximum number of keys at one level of the slot tree. Days are the most numerous, bounded by the maximum TTL."""
 
 _PAGE = 25
-"""How many names are opened at a stretch."""
+"""The number of keys decrypted between pauses."""
 
 
 async def load(view: StorageView, lease_id: str) -> LeaseEntry | None:
-    """A lease by its id."""
+    """Return the lease with an ID, or None."""
     record = await view.get(f"entry/{lease_id}")
     return None if record is None else decode(record)
 
@@ -46,30 +46,30 @@ def add(view: StorageView, entry: LeaseEntry) -> None:
     """Store a new lease."""
     name = entry.id.encode()
     view.put(f"entry/{entry.id}", encode(entry))
-    view.put(_place(entry), name)
+    view.put(_time_index_key(entry), name)
     for index in _indexes(entry):
         view.put(f"{index}/{entry.ref}", name)
 
 
 def change(view: StorageView, before: LeaseEntry, after: LeaseEntry) -> None:
-    """Replace a lease that was loaded in this transaction, and move it in the order of time."""
+    """Replace a lease that was loaded in this transaction, and update its time index."""
     view.put(f"entry/{after.id}", encode(after))
-    place, place_after = _place(before), _place(after)
-    if place != place_after:
-        view.delete(place)
-        view.put(place_after, after.id.encode())
+    key, new_key = _time_index_key(before), _time_index_key(after)
+    if key != new_key:
+        view.delete(key)
+        view.put(new_key, after.id.encode())
 
 
 def remove(view: StorageView, entry: LeaseEntry) -> None:
-    """Forget a lease that was loaded in this transaction."""
+    """Delete a lease that was loaded in this transaction."""
     view.delete(f"entry/{entry.id}")
-    view.delete(_place(entry))
+    view.delete(_time_index_key(entry))
     for index in _indexes(entry):
         view.delete(f"{index}/{entry.ref}")
 
 
 def to_revoke(view: StorageView, entry: LeaseEntry, now: datetime, *, force: bool = False) -> None:
-    """Have a lease that was loaded in this transaction taken back, at once, with all its tries."""
+    """Mark a lease that was loaded in this transaction for immediate revocation, and reset its attempt count."""
     after = msgspec.structs.replace(
         entry, state=LeaseState.REVOKING, due=now, tries=0, problem="", force=entry.force or force
     )
@@ -77,19 +77,17 @@ def to_revoke(view: StorageView, entry: LeaseEntry, now: datetime, *, force: boo
 
 
 async def due(view: StorageView, now: datetime, *, limit: int) -> list[tuple[str, datetime]]:
-    """The ids of up to `limit` leases that live and are to be looked at, the longest due first, and since when. Their
-    slot is over, so that all of them have ended."""
-    return await _found(view, "due", now - timedelta(seconds=SLOT_S), limit)
+    """Return the IDs and slot times of up to `limit` active leases whose slot has ended, oldest first."""
+    return await _scan_slots(view, "due", now - timedelta(seconds=SLOT_S), limit)
 
 
 async def to_take_back(view: StorageView, mount: str, now: datetime, *, limit: int) -> list[tuple[str, datetime]]:
-    """The ids of up to `limit` leases of a mount that are to be taken back, the longest due first, and since when:
-    their slot has begun (see `times.overdue`)."""
-    return await _found(view, f"revoke/{mount}", None, limit, only=lambda when: overdue(when, now))
+    """Return the IDs and slot times of up to `limit` of a mount's leases whose revocation is due, oldest first."""
+    return await _scan_slots(view, f"revoke/{mount}", None, limit, only=lambda when: overdue(when, now))
 
 
 async def count_waiting(txn: Transaction, now: datetime) -> int:
-    """How many leases have ended and are not taken back yet."""
+    """Return the number of leases that have ended but are not yet revoked."""
     view = txn.view(LEASES_PREFIX)
     trees = [(f"revoke/{name.removesuffix('/')}", None) for name in await view.list("revoke")]
     count = 0
@@ -99,7 +97,7 @@ async def count_waiting(txn: Transaction, now: datetime) -> int:
     return count
 
 
-async def _found(
+async def _scan_slots(
     view: StorageView,
     tree: str,
     latest: datetime | None,
@@ -114,8 +112,8 @@ async def _found(
             continue
         while len(found) < limit:
             page = await view.list(f"{tree}/{path}", after=after, limit=min(_PAGE, limit - len(found)))
-            for turn, ref in enumerate(page, 1):
-                await make_way(turn)
+            for position, ref in enumerate(page, 1):
+                await make_way(position)
                 name = await view.get(f"{tree}/{path}/{ref}")
                 if name is not None:
                     found.append((name.decode(), when))
@@ -128,7 +126,7 @@ async def _found(
 
 
 async def _slots(view: StorageView, tree: str, latest: datetime | None) -> AsyncIterator[str]:
-    """The slots that begin at or before a moment, or all, and hold something, in the order of time."""
+    """Yield the non-empty slots that begin at or before `latest`, or all of them, in time order."""
     for day in await _numbers(view, tree):
         if latest is not None and slot_start(day) > latest:
             return
@@ -144,18 +142,20 @@ async def _slots(view: StorageView, tree: str, latest: datetime | None) -> Async
 
 
 async def _numbers(view: StorageView, path: str) -> list[str]:
-    """The names below a path in the order of the numbers that they are. A list passes over all that has been removed
-    there, for as long as the disk keeps its place: some milliseconds after a storm."""
+    """Return the keys below a path in numeric order.
+
+    Listing skips tombstones until they are compacted, which takes a few milliseconds after a mass expiry.
+    """
     await asyncio.sleep(0)
     return sorted((name.removesuffix("/") for name in await view.list(path, limit=_NUMBERS_MAX)), key=int)
 
 
 def _indexes(entry: LeaseEntry) -> list[str]:
-    named = ("mount", entry.mount), ("token", entry.token), ("auth", entry.auth_mount)
-    return [f"{kind}/{name}" for kind, name in named if name]
+    owners = ("mount", entry.mount), ("token", entry.token), ("auth", entry.auth_mount)
+    return [f"{kind}/{name}" for kind, name in owners if name]
 
 
-def _place(entry: LeaseEntry) -> str:
+def _time_index_key(entry: LeaseEntry) -> str:
     if entry.state is LeaseState.IRREVOCABLE:
         return f"irrevocable/{entry.ref}"
     tree = "due" if entry.state is LeaseState.HELD else f"revoke/{entry.mount}"

@@ -1,9 +1,8 @@
-"""When a lease ends, how long it may live, when it is looked at, and when a revocation is tried again. Pure.
+"""Lease time calculations: TTL limits, index slots and retry backoff.
 
-Times in the store stand in slots: a path of numbers ("20601/13/7/4": day, hour, minute, slot of five seconds, all since
-1970 in UTC) that is computed and not searched for. Names are encrypted, so that a listing is in no order that means
-anything; a level of this tree has at most 24, 60 or 12 names (days: as many as lie ahead), however many leases there
-are.
+The time index is a tree of slots such as "20601/13/7/4" (days since 1970, hour, minute and five-second slot, in UTC).
+Storage keys are encrypted, so listings have no useful order. Each level of this tree has at most 24, 60 or 12 keys
+(days: one per day ahead), however many leases there are.
 """
 
 from __future__ import annotations
@@ -11,24 +10,24 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 SLOT_S = 5
-"""How long a slot is, in seconds: leases that end in one slot are taken back together, when it is over."""
+"""The length of a slot in seconds. Leases that expire in one slot are revoked together when it ends."""
 
 TRIES_MAX = 6
-"""How often a revocation is tried before the lease counts as irrevocable, as Vault's."""
+"""The number of revocation attempts before a lease becomes irrevocable, as in Vault."""
 
 _BACK_OFF_S = 10
 _BACK_OFF_S_MAX = 600
 
 
 def slot(moment: datetime) -> str:
-    """The path of the slot that a moment is in."""
+    """Return the path of the slot that contains a time."""
     seconds = int(moment.timestamp())
     day, second = divmod(seconds, 86_400)
     return f"{day}/{second // 3600}/{second // 60 % 60}/{second % 60 // SLOT_S}"
 
 
 def slot_start(path: str) -> datetime:
-    """When a slot begins. `path` may be that of a whole day, hour or minute. Raises ValueError for anything else."""
+    """Return the start time of a slot, day, hour or minute path. Raises ValueError for any other path."""
     units = (86_400, 3600, 60, SLOT_S)
     numbers = [int(number) for number in path.split("/")]
     seconds = sum(number * unit for number, unit in zip(numbers, units[: len(numbers)], strict=True))
@@ -36,30 +35,33 @@ def slot_start(path: str) -> datetime:
 
 
 def lifetime_s(wanted_s: int, default_s: int, longest_s: int) -> int:
-    """How long a lease lives from now: what is wanted, or the default for 0, and never longer than it may."""
+    """Return the requested TTL, or the default for 0, capped at the maximum."""
     return min(wanted_s or default_s, longest_s)
 
 
 def longest_s(own_s: int, mount_s: int, system_s: int) -> int:
-    """How long a lease may live from its beginning: the smallest bound of the engine, the mount and the system, where 0
-    is none. A mount's own bound stands in place of the system's."""
+    """Return a lease's maximum TTL: the smaller of the engine's limit and the mount's, or else the system's. 0 is
+    unset.
+    """
     bound_s = mount_s or system_s
     return min(own_s or bound_s, bound_s)
 
 
 def overdue(due: datetime, now: datetime) -> bool:
-    """Whether a revocation is to be begun: its time has come, or is further ahead than any pause between two tries, so
-    that it was given by a clock that was ahead."""
+    """Return whether a revocation is due. A time beyond the longest backoff came from a fast clock and is also due."""
     return due <= now or due > now + timedelta(seconds=_BACK_OFF_S_MAX * 1.25 + SLOT_S)
 
 
 def retry_at(now: datetime, tries: int, share: float) -> datetime:
-    """When to try a revocation again after it failed `tries` times: 10 s, 20 s, 40 s … up to 10 minutes, and up to a
-    quarter more, at the next beginning of a slot. share: a random number from 0 to 1."""
+    """Return the time of the next revocation attempt after `tries` failures.
+
+    The backoff doubles from 10 s up to 10 minutes, plus up to 25% jitter, and is rounded up to a slot. share: a random
+    number from 0 to 1.
+    """
     pause_s = min(_BACK_OFF_S_MAX, _BACK_OFF_S * 2 ** max(0, tries - 1))
     return next_slot(now + timedelta(seconds=pause_s * (1 + share / 4)))
 
 
 def next_slot(moment: datetime) -> datetime:
-    """The first beginning of a slot that is not before a moment."""
+    """Round a time up to the start of a slot."""
     return datetime.fromtimestamp(-(-moment.timestamp() // SLOT_S) * SLOT_S, UTC)

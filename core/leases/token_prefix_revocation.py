@@ -1,7 +1,7 @@
-"""Revoking tokens by the path that they were made at, such as `auth/userpass/login/amy`.
+"""Revokes tokens by the path that created them, such as `auth/userpass/login/amy`.
 
-Vault's tokens are leases, and so its users end them. Here no index names tokens by their path: all of a namespace's are
-looked through, at once where they are few, else by the leader, a page at a time.
+In Vault, tokens have leases, so its users revoke them by prefix. There is no index by path, so all tokens of the
+namespace are scanned: within the request if there are few, and otherwise by the leader, a page at a time.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ from holdfast.storage.decoding import decode_record
 from holdfast.storage.transaction import Transaction
 
 AT_ONCE_MAX = 400
-"""How many tokens a request looks at itself."""
+"""The number of tokens scanned within the request."""
 
-_WAITING = "tokens-below"
-"""Beside the jobs of leases, where a leader of an earlier version does not look."""
+_JOBS_PREFIX = "tokens-below"
+"""Separate from the lease jobs, so that a leader of an earlier version ignores these records."""
 
 
 class TokensBelow(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to be revoked.
+    """A pending token revocation by prefix.
 
-    namespace: its path.
-    prefix: whole segments.
-    until: tokens made later stay.
-    after: where to go on.
+    namespace: the namespace's path.
+    prefix: the creation path prefix, in whole segments.
+    until: tokens created later are not revoked.
+    after: the scan cursor.
     """
 
     namespace: str
@@ -47,56 +47,60 @@ class TokensBelow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> int | None:
-    """Revoke the tokens that were made below a path of the request's namespace. Returns how many there were; None when
-    the leader goes on with it."""
+    """Revoke the tokens created under a path prefix in the request's namespace.
+
+    Return their number, or None if the leader continues the work in the background.
+    """
     if prefix.split("/")[0] != "auth":
         return 0
-    below = TokensBelow(namespace=ctx.scope.path, prefix=prefix, until=ctx.now)
-    found = 0
+    job = TokensBelow(namespace=ctx.scope.path, prefix=prefix, until=ctx.now)
+    total = 0
     for _ in range(AT_ONCE_MAX // PAGE):
-        below, revoked = await _page(txn, ctx.scope, below)
-        found += revoked
-        if not below.after:
-            return found
-    txn.view(LEASES_PREFIX).put(f"{_WAITING}/{ctx.random_bytes(12).hex()}", msgspec.msgpack.encode(below))
+        job, revoked = await _page(txn, ctx.scope, job)
+        total += revoked
+        if not job.after:
+            return total
+    txn.view(LEASES_PREFIX).put(f"{_JOBS_PREFIX}/{ctx.random_bytes(12).hex()}", msgspec.msgpack.encode(job))
     return None
 
 
 async def piece(txn: Transaction) -> bool:
-    """Go on with what waits for the leader. Returns whether anything did."""
+    """Process one page of a pending revocation. Return whether there was one."""
     view = txn.view(LEASES_PREFIX)
-    names = await view.list(_WAITING, limit=1)
+    names = await view.list(_JOBS_PREFIX, limit=1)
     if not names:
         return False
-    name = f"{_WAITING}/{names[0]}"
-    below = await _load(view, name)
-    scope = (await stored_namespaces(txn)).scope(below.namespace)
+    name = f"{_JOBS_PREFIX}/{names[0]}"
+    job = await _load(view, name)
+    scope = (await stored_namespaces(txn)).scope(job.namespace)
     if scope is not None:
-        below, _ = await _page(txn, scope, below)
-    if scope is None or not below.after:
+        job, _ = await _page(txn, scope, job)
+    if scope is None or not job.after:
         view.delete(name)
     else:
-        view.put(name, msgspec.msgpack.encode(below))
+        view.put(name, msgspec.msgpack.encode(job))
     return True
 
 
-async def _page(txn: Transaction, scope: Scope, below: TokensBelow) -> tuple[TokensBelow, int]:
-    """Revoke what is meant of the next tokens: where to go on, and how many were. Those that live for ever stay: in
-    Vault they have no lease."""
+async def _page(txn: Transaction, scope: Scope, job: TokensBelow) -> tuple[TokensBelow, int]:
+    """Revoke the matching tokens in the next page. Return the advanced job and the number revoked.
+
+    Non-expiring tokens are skipped, because in Vault they have no lease.
+    """
     view = txn.view(tokens_prefix(scope))
-    hashes, after = await page(view, below.after)
+    hashes, after = await page(view, job.after)
     revoked = 0
-    for turn, name in enumerate(hashes, 1):
-        await make_way(turn)
+    for position, name in enumerate(hashes, 1):
+        await make_way(position)
         entry = await store.entry_at(view, name)
-        if entry is None or not entry.ttl_s or entry.created > below.until:
+        if entry is None or not entry.ttl_s or entry.created > job.until:
             continue
-        if f"{entry.path}/".startswith(f"{below.prefix}/"):
+        if f"{entry.path}/".startswith(f"{job.prefix}/"):
             await store.revoke(view, Known(name, entry))
             revoked += 1
-    return msgspec.structs.replace(below, after=after), revoked
+    return msgspec.structs.replace(job, after=after), revoked
 
 
 async def _load(view: StorageView, name: str) -> TokensBelow:
     record = await view.get(name)
-    return decode_record(record or b"", TokensBelow, "the record of a revocation")
+    return decode_record(record or b"", TokensBelow, "a token revocation job's record")

@@ -1,1 +1,1 @@
-"""Logins: attempts that are bounded and counted, names that are locked out, and the tokens that come of them."""
+"""Logins: throttling, user lockout and token issuance."""

@@ -1,4 +1,4 @@
-"""`sys/locked-users`: names that are locked after failed logins. The meanings are Vault's."""
+"""`sys/locked-users`: list and unlock users who are locked out after failed logins, as in Vault."""
 
 from __future__ import annotations
 
@@ -13,44 +13,53 @@ from holdfast.core.plugin.names import scan
 
 
 def lockout_mounts() -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
+    """Return the system mounts to add to the router."""
     return [SystemMount("sys/locked-users/", LockedUsersEngine(), lockout_prefix)]
 
 
 class LockedUsersEngine:
-    """Its view is where locks are recorded."""
+    """Serves `sys/locked-users`. Its view is the lockout store."""
 
     type = "locked-users"
-    help = "Names that are locked after failed logins."
+    help = "Users who are locked out after too many failed logins."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
-        of_mount = {"mount_accessor": Text("Show this auth method only.")}
+        of_mount = {"mount_accessor": Text("List only the users of the auth method with this mount accessor.")}
         return (
-            PathSpec("", {Operation.READ: OperationSpec(_list, "List the locked names.", of_mount)}, "Locked names."),
+            PathSpec(
+                "", {Operation.READ: OperationSpec(_list, "List the locked users.", of_mount)}, "The locked users."
+            ),
             PathSpec(
                 "{mount_accessor}/unlock/{alias_identifier}",
-                {Operation.UPDATE: OperationSpec(_unlock, "Unlock a name.")},
-                "Unlocks a name.",
-                captures={"mount_accessor": "Names the auth method.", "alias_identifier": "The name."},
+                {Operation.UPDATE: OperationSpec(_unlock, "Unlock a user.")},
+                "Unlocks a locked user.",
+                captures={
+                    "mount_accessor": "Mount accessor of the auth method.",
+                    "alias_identifier": "Name of the locked user.",
+                },
             ),
         )
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
-    wanted = ctx.data["mount_accessor"]
+    accessor_filter = ctx.data["mount_accessor"]
     mounts: list[dict[str, Any]] = []
     total = 0
     async for folder in scan(view, "locks"):
         accessor = folder.removesuffix("/")
-        if wanted and accessor != wanted:
+        if accessor_filter and accessor != accessor_filter:
             continue
         names = sorted([alias async for alias in _locked(view, accessor, ctx.now)])
         if names:
             mounts.append({"mount_accessor": accessor, "counts": len(names), "alias_identifiers": names})
             total += len(names)
-    here = {"namespace_id": ctx.scope.id, "namespace_path": ctx.scope.path, "counts": total, "mount_accessors": mounts}
-    return Response(data={"by_namespace": [here] if mounts else [], "total": total})
+    summary = {
+        "namespace_id": ctx.scope.id,
+        "namespace_path": ctx.scope.path,
+        "counts": total,
+        "mount_accessors": mounts,
+    }
+    return Response(data={"by_namespace": [summary] if mounts else [], "total": total})
 
 
 async def _locked(view: StorageView, accessor: str, now: datetime) -> AsyncIterator[str]:
@@ -61,11 +70,11 @@ async def _locked(view: StorageView, accessor: str, now: datetime) -> AsyncItera
 
 
 async def _unlock(ctx: HandlerContext, view: StorageView) -> Response:
-    """In lower case too: methods that ignore letter case, such as userpass, lock a name in that."""
-    given = ctx.fields["alias_identifier"]
-    for alias in dict.fromkeys((given, given.lower())):
+    """Unlock the name as given or else in lowercase, which case-insensitive methods such as userpass use."""
+    name = ctx.fields["alias_identifier"]
+    for alias in dict.fromkeys((name, name.lower())):
         path = lock_path(ctx.fields["mount_accessor"], alias)
         if await view.get(path) is not None:
             view.delete(path)
             return Response()
-    return Response(warnings=("no such name of this mount is locked: see sys/locked-users for those that are",))
+    return Response(warnings=("no such user is locked on this mount: see sys/locked-users",))

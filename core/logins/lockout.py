@@ -1,10 +1,10 @@
-"""Names that too many logins have failed under are locked for a while. The counter is pure.
+"""Login throttling, and user lockout after repeated failed logins.
 
-A failed attempt is counted in the memory of the node that decided it, the leader: unauthenticated clients make them, so
-none is worth a write. The attempt that reaches the threshold is: a lock is recorded, for every node and the leaders to
-come. Names are counted and locked whether anybody has them or not; so a lock reveals nothing of who exists.
+Failures are counted in the leader's memory, because unauthenticated clients must not be able to cause a write per
+attempt. Reaching the threshold stores a lock, which all nodes and later leaders see. Names are counted and locked
+whether or not the user exists, so a lockout does not reveal which users exist.
 
-locks/<accessor>/<SHA-256 of the name>   a lock, of a namespace
+locks/<accessor>/<SHA-256 of the name>   a lock, per namespace
 """
 
 from __future__ import annotations
@@ -24,24 +24,25 @@ from holdfast.proto.errors import Overloaded, PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 
 ATTEMPTS_MAX = 512
-"""How many attempts under the names of people are under way at once."""
+"""The limit on concurrent login attempts with a username."""
 
 ATTEMPTS_OF_MOUNT_MAX = 128
-"""How many of them at one mount, so that a flood at one leaves the others alone."""
+"""The same limit per mount, so that a flood on one mount does not affect the others."""
 
 NAMELESS_MAX = 4096
-"""The same of what names nobody, such as the logins of machines. It is quick: to refuse one costs half as much as to
-serve it, and a deployment that starts would come back with all of them."""
+"""The limit on concurrent unauthenticated requests without a username, such as machine logins. It is high because these
+are fast: rejecting one costs half as much as serving it, and a starting deployment would retry them all.
+"""
 
 NAMELESS_OF_MOUNT_MAX = 2048
-"""How many of them at one mount."""
+"""The same limit per mount."""
 
 
 class LoginThrottle:
-    """What goes on without a token on this node, login attempts above all: bounded, and one at a time under one name.
-    Anybody may try to log in, so what clients without a token can have a node do at once has a bound of its own, by
-    mount and for all, apart from the bounds of writes. One at a time under a name, so that guesses made at once count
-    as those made one by one."""
+    """Limits concurrent unauthenticated requests on this node, per mount and in total, separately from writes.
+
+    Attempts for the same name are serialized, so that parallel guesses count like sequential ones.
+    """
 
     def __init__(self, *, of_mount_max: int = ATTEMPTS_OF_MOUNT_MAX, total_max: int = ATTEMPTS_MAX) -> None:
         self._of_mount_max = of_mount_max
@@ -50,10 +51,12 @@ class LoginThrottle:
 
     @asynccontextmanager
     async def acquire(self, accessor: str, alias: str) -> AsyncIterator[None]:
-        """Hold a name while logging in; without one, a place among the mount's attempts. Raises Overloaded at once when
-        too many are under way."""
+        """Hold a slot for the mount and, if `alias` is set, the lock for that name.
+
+        Raises Overloaded if none is free.
+        """
         if self._by_mount[accessor] >= self._of_mount_max:
-            raise Overloaded("too many requests that need no token are under way at this mount: try again in a moment")
+            raise Overloaded("too many unauthenticated requests are in progress on this mount: retry shortly")
         self._by_mount[accessor] += 1
         try:
             if not alias:
@@ -71,30 +74,30 @@ class LoginThrottle:
 
 
 THRESHOLD = 5
-"""How many logins in a row fail under a name before it is locked."""
+"""The number of consecutive failed logins that locks a user out."""
 
 LOCKED_S = 900
-"""How long a name is locked, in seconds."""
+"""The lockout duration in seconds."""
 
 COUNTED_S = 900
-"""How long a failed login counts, in seconds; so many without another one, and counting begins anew."""
+"""The time without a failure after which the count resets, in seconds."""
 
 NAMES_MAX = 65_536
-"""How many names are counted at once; the one whose last failure is longest ago is forgotten for another."""
+"""The maximum number of names tracked. The one with the oldest last failure is evicted first."""
 
 _LOCKED = (
-    f"too many logins have failed under this name, and it is locked for up to {LOCKED_S // 60} minutes: try again "
-    "then, or ask an operator to unlock it (sys/locked-users)"
+    f"too many logins have failed for this user, who is locked for up to {LOCKED_S // 60} minutes: retry"
+    " later, or ask an operator to unlock the user (sys/locked-users)"
 )
 
 
 def lockout_prefix(scope: Scope) -> str:
-    """Where the locks of a namespace are."""
+    """Return the storage prefix of a namespace's lockouts."""
     return scope.local("lockout")
 
 
 class FailedLogins:
-    """Counts failed logins by name in memory. Names are kept as hashes; time is Unix seconds and passed in."""
+    """Counts failed logins per name in memory. Names are stored as hashes; times are Unix seconds."""
 
     def __init__(self, names_max: int = NAMES_MAX) -> None:
         self._names_max = names_max
@@ -102,13 +105,12 @@ class FailedLogins:
         self._guesses: OrderedDict[bytes, None] = OrderedDict()
 
     def reached(self, accessor: str, alias: str, now_s: float) -> bool:
-        """Whether the threshold is reached and no lock was recorded since."""
+        """Return whether the threshold is reached and no lock has been stored since."""
         count, last_s = self._counts.get(_key(accessor, alias), (0, now_s))
         return count >= THRESHOLD and now_s - last_s < LOCKED_S
 
     def failed(self, accessor: str, alias: str, now_s: float, guess: bytes = b"") -> None:
-        """Count one. guess: what names the request, where something does. One that is sent again, its answer being
-        late, is the same guess and counts once."""
+        """Count a failed login. guess: identifies the request, if it has an id, so that a retry counts only once."""
         if guess:
             if guess in self._guesses:
                 return
@@ -122,11 +124,11 @@ class FailedLogins:
             self._counts.popitem(last=False)
 
     def clear(self, accessor: str, alias: str) -> None:
-        """Begin anew: a login succeeded, or a lock was recorded."""
+        """Reset a name's count, after a successful login or a stored lock."""
         self._counts.pop(_key(accessor, alias), None)
 
     def forget(self) -> None:
-        """Begin anew with all."""
+        """Reset all counts."""
         self._counts.clear()
         self._guesses.clear()
 
@@ -135,14 +137,14 @@ class FailedLogins:
 
 
 class Lock(msgspec.Struct, frozen=True, kw_only=True):
-    """A recorded lock. alias: the name."""
+    """A stored lockout. alias: the username."""
 
     alias: str
     locked: datetime
     format: int = FORMAT
 
     def ended(self, now: datetime) -> bool:
-        """Whether its time is over."""
+        """Return whether the lockout has expired."""
         return now >= self.locked + timedelta(seconds=LOCKED_S)
 
     def __repr__(self) -> str:
@@ -150,17 +152,17 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def lock_path(accessor: str, alias: str) -> str:
-    """Where the lock of a name is."""
+    """Return the storage path of a name's lock."""
     return f"locks/{accessor}/{hashlib.sha256(alias.encode(errors='surrogatepass')).hexdigest()}"
 
 
 async def load(view: StorageView, path: str) -> Lock | None:
-    """The lock at a path. Raises Corruption."""
-    return decode_record(await view.get(path), Lock, "the lock of a name")
+    """Return the lock at a path, or None. Raises Corruption."""
+    return decode_record(await view.get(path), Lock, "a user lockout record")
 
 
 async def check(view: StorageView, accessor: str, alias: str, now: datetime, counted: FailedLogins) -> None:
-    """Raise PermissionDenied when a name is locked."""
+    """Raise PermissionDenied if a user is locked out."""
     if counted.reached(accessor, alias, now.timestamp()):
         raise PermissionDenied(_LOCKED)
     lock = await load(view, lock_path(accessor, alias))
@@ -169,12 +171,12 @@ async def check(view: StorageView, accessor: str, alias: str, now: datetime, cou
 
 
 def record(view: StorageView, accessor: str, alias: str, now: datetime) -> None:
-    """Lock a name."""
+    """Store a lockout for a user."""
     view.put(lock_path(accessor, alias), msgspec.msgpack.encode(Lock(alias=alias, locked=now)))
 
 
 async def sweep(view: StorageView, now: datetime, *, limit: int) -> int:
-    """Remove up to `limit` locks whose time is over. Returns how many."""
+    """Delete up to `limit` expired locks and return the number deleted."""
     removed = 0
     for mount in await view.list("locks", limit=1000):
         folder = f"locks/{mount.removesuffix('/')}"

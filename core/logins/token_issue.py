@@ -1,4 +1,4 @@
-"""From a login to its token: what the mount, the method's parameters and the system's bounds make of it."""
+"""Issues the token for a login, applying the auth method's parameters and the mount and system limits."""
 
 from __future__ import annotations
 
@@ -30,26 +30,29 @@ async def holder_of(
     now: datetime,
     random_bytes: Callable[[int], bytes],
 ) -> tuple[str, EntityPolicies]:
-    """Who logs in, and may: the id of their entity, and what it gives.
+    """Validate a login, and return its entity's ID and policies.
 
-    Raises PermissionDenied when the token could not be used from where it is asked for or the entity is disabled,
-    FailedPrecondition for what no token can be."""
+    Raises PermissionDenied if the client address is outside the bound CIDRs or the entity is disabled, and
+    FailedPrecondition for invalid token parameters.
+    """
     if not contained(remote_address, login.bound_cidrs):
-        raise PermissionDenied("the networks that this login is bound to do not hold the address it came from")
+        raise PermissionDenied("the client address is not in the networks that this login is bound to")
     if ROOT_POLICY in login.policies:
-        raise FailedPrecondition("an auth method gives no token the policy root: take it out of token_policies")
+        raise FailedPrecondition(
+            "an auth method cannot issue tokens with the root policy: remove it from token_policies"
+        )
     if _type(login, at.mount) is TokenType.BATCH and (login.num_uses or login.period_s):
         raise FailedPrecondition(
-            "a batch token has no number of uses and no period: take them out of the token_* parameters, or set "
-            "token_type to service"
+            "a batch token cannot have a use limit or a period: remove token_num_uses and token_period, or"
+            " set token_type to service"
         )
     identity = txn.view(identity_prefix(at.scope))
-    kept = login.metadata if login.alias_metadata is None else login.alias_metadata
+    alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata
     entity_id = await entity_of_login(
         identity,
         at.mount.accessor,
         login.alias,
-        kept,
+        alias_metadata,
         now,
         random_bytes,
         groups=login.groups,
@@ -70,8 +73,10 @@ async def issue(
     batch: BatchTokens,
     system_s: int,
 ) -> tuple[TokenEntry, dict[str, Any], tuple[str, ...]]:
-    """Make the token of a login: (its entry, Vault's `auth`, warnings). entity_id, identity_policies: as `holder_of`
-    found them. system_s: the longest TTL where a mount does not say."""
+    """Create a login's token. Return its entry, Vault's `auth` block and any warnings.
+
+    entity_id, identity_policies: the result of `holder_of`. system_s: the system's maximum TTL.
+    """
     mount, scope = at.mount, at.scope
     type_ = _type(login, mount)
     ttl_s, warnings = _ttl(login, mount, system_s)
@@ -83,7 +88,7 @@ async def issue(
         created=now,
         ttl_s=ttl_s,
         creation_ttl_s=ttl_s,
-        explicit_max_ttl_s=0 if type_ is TokenType.BATCH else login.explicit_max_ttl_s,  # its ttl says it all
+        explicit_max_ttl_s=0 if type_ is TokenType.BATCH else login.explicit_max_ttl_s,  # already applied to its TTL
         **bounds(login, mount, system_s),
         num_uses=login.num_uses,
         renewable=login.renewable and type_ is TokenType.SERVICE,
@@ -103,7 +108,7 @@ async def issue(
 
 
 def _type(login: Login, mount: Mount) -> TokenType:
-    """A mount that names a type has the last word; one with a default has it where the method says nothing."""
+    """Return the token type: the mount's forced type, else the login's type, else the mount's default."""
     tuned = mount.config.token_type
     if tuned in (TokenType.SERVICE, TokenType.BATCH):
         return TokenType(tuned)
@@ -111,28 +116,27 @@ def _type(login: Login, mount: Mount) -> TokenType:
 
 
 def bounds(login: Login, mount: Mount, system_s: int) -> dict[str, Any]:
-    """What bounds the token's renewals, as members of its entry. A period is never longer than a token without one may
-    live, as Vault's."""
-    longest_s = _longest_s(login, mount, system_s)
+    """Return the entry fields that limit renewals. As in Vault, the period is capped at the maximum TTL."""
+    longest_s = _max_ttl_s(login, mount, system_s)
     return {"max_ttl_s": longest_s, "period_s": min(login.period_s, longest_s)}
 
 
-def _longest_s(login: Login, mount: Mount, system_s: int) -> int:
-    """How long the token may live, renewed or not. A mount's own bound stands in place of the system's."""
+def _max_ttl_s(login: Login, mount: Mount, system_s: int) -> int:
+    """Return the token's maximum TTL. A mount's limit replaces the system's."""
     bound_s = mount.config.max_lease_ttl_s or system_s
     return min(login.max_ttl_s or bound_s, bound_s)
 
 
 def _ttl(login: Login, mount: Mount, system_s: int) -> tuple[int, tuple[str, ...]]:
-    """How long the token lives at first, and what to say of it."""
-    wanted_s = login.period_s or login.ttl_s or mount.config.default_lease_ttl_s or DEFAULT_TTL_S
-    longest_s = smaller(_longest_s(login, mount, system_s), login.explicit_max_ttl_s)
-    if (login.ttl_s or login.period_s) and wanted_s > longest_s:
-        return longest_s, (f"the ttl was cut to the longest that is allowed, {longest_s} s",)
-    return min(wanted_s, longest_s), ()
+    """Return the initial TTL and any warning about capping it."""
+    requested_s = login.period_s or login.ttl_s or mount.config.default_lease_ttl_s or DEFAULT_TTL_S
+    longest_s = smaller(_max_ttl_s(login, mount, system_s), login.explicit_max_ttl_s)
+    if (login.ttl_s or login.period_s) and requested_s > longest_s:
+        return longest_s, (f"the ttl was capped at the maximum of {longest_s} s",)
+    return min(requested_s, longest_s), ()
 
 
 def _display_name(mount_path: str, name: str) -> str:
-    """Vault's: the mount's path with "-" for "/", then the name."""
+    """Return the display name in Vault's format: the mount path with "-" for "/", then the name."""
     base = mount_path.removeprefix(AUTH_PREFIX).removesuffix("/").replace("/", "-")
     return f"{base}-{name}" if name else base

@@ -1,4 +1,4 @@
-"""Who may do what. See DESIGN.md in `core/`, "Policy"."""
+"""ACL policies: parsing, storage and evaluation. See "Policy" in `core/DESIGN.md`."""
 
 from holdfast.core.policy.acl import Policy
 

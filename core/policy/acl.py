@@ -1,8 +1,8 @@
-"""What a set of policies allows: rules in, a decision with its reasons out. Pure.
+"""Evaluates a set of policies for a request and explains the decision.
 
-Rules of several policies on the same pattern are united: capabilities and parameters add up, the smaller wrapping bound
-counts, and one `deny` leaves nothing. Then the most specific pattern that matches the path decides, alone. Meanings are
-those of Vault's vault/acl.go; `tests/support/naive_policy.py` states them a second time, slowly.
+Rules from several policies on the same pattern are merged: capabilities and parameters add up, the smaller wrapping
+limit wins, and one `deny` overrides everything. Only the most specific matching pattern then applies. The semantics
+follow Vault's vault/acl.go; `tests/support/naive_policy.py` is a slow reference implementation.
 """
 
 from __future__ import annotations
@@ -27,19 +27,21 @@ from holdfast.storage.transaction import Transaction
 
 
 class Policy(Protocol):
-    """Decides on one request. Deny by default."""
+    """Authorizes requests. The default is to deny."""
 
-    async def decide(self, txn: Transaction, known: Known, asked: AccessRequest) -> Decision:
-        """What the token's policies say, those of its own namespace. txn: for the stored policies; what is read becomes
-        a precondition of the request's write."""
+    async def decide(self, txn: Transaction, known: Known, access: AccessRequest) -> Decision:
+        """Evaluate the token's policies, which are those of its own namespace.
+
+        txn: reads the stored policies, which become preconditions of the request's write.
+        """
         ...
 
     def forget(self) -> None:
-        """Drop what was decrypted."""
+        """Clear all cached data."""
         ...
 
 
-_NEEDS = {
+_REQUIRED_CAPABILITY = {
     Operation.READ: Capability.READ,
     Operation.CREATE: Capability.CREATE,
     Operation.UPDATE: Capability.UPDATE,
@@ -48,15 +50,15 @@ _NEEDS = {
     Operation.LIST: Capability.LIST,
 }
 
-_BOUNDED = frozenset((Operation.READ, Operation.CREATE, Operation.UPDATE, Operation.PATCH))
-"""Operations whose parameters are looked at."""
+_CONSTRAINED = frozenset((Operation.READ, Operation.CREATE, Operation.UPDATE, Operation.PATCH))
+"""Operations to which parameter constraints apply."""
 
 
 _ABOUT_LISTS = frozenset((Capability.LIST, Capability.DENY))
 
 
 class Reason(enum.StrEnum):
-    """Why a request was decided as it was."""
+    """The reason for a decision."""
 
     ALLOWED = "allowed"
     NO_RULE = "no_rule"
@@ -72,9 +74,12 @@ class Reason(enum.StrEnum):
 
 
 class AccessRequest(msgspec.Struct, frozen=True):
-    """What a request asks for. wrap_s: the life of the wrapping token that it asks for; None without one. address, now:
-    from where and when, for rules that want to know. settled: whether its second factor was proven, and it was
-    approved."""
+    """The access that a request needs.
+
+    wrap_s: the requested wrapping TTL, or None.
+    address, now: the client address and the time, for conditional rules.
+    settled: the request has passed MFA and obtained its approvals.
+    """
 
     path: str
     operation: Operation
@@ -91,7 +96,7 @@ class AccessRequest(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """The rule of one policy. line: in that policy's text."""
+    """A rule and the name of the policy that contains it."""
 
     policy: str
     rule: Rule
@@ -99,7 +104,7 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Granted:
-    """The rules of all the policies on one pattern, united."""
+    """The merged rules of all policies for one pattern."""
 
     pattern: str = field(repr=False)
     capabilities: frozenset[Capability]
@@ -113,20 +118,21 @@ class Granted:
 
     @property
     def conditional(self) -> bool:
-        """Whether it depends on more than the path and the operation: on parameters, on how long an answer is kept
-        wrapped, or on conditions."""
+        """Whether the decision also depends on parameters, the wrapping TTL or conditions."""
         bounds = self.allowed is not None or self.denied or self.required
         return bool(bounds or self.min_wrapping_s or self.max_wrapping_s or self.conditions)
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """reason: ALLOWED, or the first thing that was missing.
-    missing: the capability, for MISSING and SUDO.
-    detail: in words, without names out of the request.
-    deciding: the rules that decided; None when none matched.
-    considered: every pattern that matched, the most specific first; the first is `deciding`.
-    same_beside: whether the same rules decide on every path that differs from this one in its last segment alone.
+    """The result of evaluating policies.
+
+    reason: ALLOWED, or the first requirement that was not met.
+    missing: the missing capability, for MISSING and SUDO.
+    detail: an explanation that contains no names from the request.
+    deciding: the rules that applied; None if no pattern matched.
+    considered: all matching patterns, most specific first. The first is `deciding`.
+    same_beside: the same rules apply to all sibling paths.
     """
 
     reason: Reason
@@ -138,72 +144,76 @@ class Decision:
 
     @property
     def allowed(self) -> bool:
-        """Whether the request may be done."""
+        """Whether the request is allowed."""
         return self.reason is Reason.ALLOWED
 
 
 Filled = tuple[str | None, ...]
-"""What the templated rules of some policies are for one subject; None for one that cannot be filled."""
+"""The templated patterns of some policies, rendered for one subject; None for a pattern that cannot be rendered."""
 
 
 class Acl:
-    """The rules of some policies, by policy name, compiled. Immutable.
+    """The compiled rules of a set of policies. Immutable.
 
-    Rules with templates match nothing until they are filled: `filled` gives the rules as they are for a subject. That
-    compiles those rules only and shares all others, so that it costs the same however many others there are."""
+    Templated rules match nothing until `filled` renders them for a subject. That compiles only the templated rules and
+    shares the rest, so its cost does not depend on the number of other rules.
+    """
 
     def __init__(self, policies: Mapping[str, Sequence[Rule]]) -> None:
         self._own: _Compiled | None = None
-        every = [Source(name, rule) for name, rules in policies.items() for rule in rules]
-        self._templated = tuple(source for source in every if source.rule.template is not None)
-        self._plain = _Compiled((source.rule.pattern, source) for source in every if source.rule.template is None)
+        sources = [Source(name, rule) for name, rules in policies.items() for rule in rules]
+        self._templated = tuple(source for source in sources if source.rule.template is not None)
+        self._plain = _Compiled((source.rule.pattern, source) for source in sources if source.rule.template is None)
         self.unfilled = self._templated
-        """The rules whose templates are not filled: they match nothing."""
+        """The templated rules that are not rendered and therefore match nothing."""
 
     @property
     def weight(self) -> int:
-        """What deciding on one path may cost at most: how many segments there are in patterns with a `+`, each of which
-        may have to be looked at. Other patterns cost next to nothing."""
+        """The worst-case cost of evaluating one path: the total segments of patterns with a `+`. Other patterns are
+        nearly free.
+        """
         return self._plain.weight + (0 if self._own is None else self._own.weight)
 
     def fill(self, subject: Subject | None) -> Filled:
-        """What the templated rules are for a subject; empty when there are none."""
+        """Render the templated patterns for a subject. The result is empty if there are none."""
         return tuple(source.rule.template.fill(subject) for source in self._templated if source.rule.template)
 
     def filled(self, patterns: Filled) -> Acl:
-        """The rules with their templates as `fill` has them."""
+        """Return a copy that includes the rendered patterns from `fill`."""
         if not any(patterns):
             return self
         acl = copy.copy(self)
-        acl._take(patterns)  # noqa: SLF001  (its own kind)
+        acl._compile_rendered(patterns)  # noqa: SLF001  (its own kind)
         return acl
 
-    def _take(self, patterns: Filled) -> None:
+    def _compile_rendered(self, patterns: Filled) -> None:
         pairs = list(zip(patterns, self._templated, strict=True))
         self._own = _Compiled(((pattern, source) for pattern, source in pairs if pattern is not None), self._plain)
         self.unfilled = tuple(source for pattern, source in pairs if pattern is None)
 
     def of(self, subject: Subject | None) -> Acl:
-        """The rules as they are for a subject."""
+        """Return the rules rendered for a subject."""
         return self.filled(self.fill(subject)) if self._templated else self
 
-    def decide(self, asked: AccessRequest) -> Decision:
-        """Whether the rules allow what is asked, and why."""
-        considered = self._considered(asked.path, asked.operation)
+    def decide(self, access: AccessRequest) -> Decision:
+        """Return whether the rules allow the access, and why."""
+        considered = self._matching(access.path, access.operation)
         if not considered:
-            return Decision(Reason.NO_RULE, detail="no rule of the token's policies matches the path")
+            return Decision(Reason.NO_RULE, detail="no rule in the token's policies matches the path")
         granted = considered[0]
-        reason, missing, detail = _judge(granted, asked)
-        same = asked.operation is not Operation.LIST and self._same_beside(asked.path)
+        reason, missing, detail = _evaluate(granted, access)
+        same = access.operation is not Operation.LIST and self._same_beside(access.path)
         return Decision(reason, missing, detail, granted, considered, same)
 
     def capabilities(self, path: str) -> frozenset[Capability]:
-        """What may be done on a path; DENY alone when it is denied or no rule matches (Vault's sys/capabilities)."""
-        considered = self._considered(path, Operation.LIST)  # as Vault: `a/` is also what a rule on `a` says
+        """Return the capabilities on a path, as in Vault's sys/capabilities: only DENY if it is denied or no rule
+        matches.
+        """
+        considered = self._matching(path, Operation.LIST)  # as in Vault, a rule on `a` also covers `a/`
         return (considered[0].capabilities if considered else frozenset()) or frozenset((Capability.DENY,))
 
     def reaches(self, prefix: str) -> bool:
-        """Whether a rule that is no denial may match a path at or below one that ends in "/"."""
+        """Return whether a non-deny rule can match a path at or below a prefix that ends in "/"."""
         return any(
             Capability.DENY not in granted.capabilities and overlaps(pattern, prefix)
             for compiled in (self._plain, self._own)
@@ -211,26 +221,28 @@ class Acl:
             for pattern, granted in compiled.granted.items()
         )
 
-    def _considered(self, path: str, operation: Operation) -> tuple[Granted, ...]:
-        """Every pattern that matches, the one that decides first. A list of `a/` is also one of `a`."""
+    def _matching(self, path: str, operation: Operation) -> tuple[Granted, ...]:
+        """Return all matching patterns, the deciding one first. For a list, `a/` also matches as `a`."""
         exact = self._exact(path)
         if exact is None and operation is Operation.LIST:
             exact = self._exact(path.removesuffix("/"))
-        found = self._wild(path)
+        matches = self._wildcard_matches(path)
         if operation is Operation.LIST and path.endswith("/"):
-            # `a/+` is about `a/b`, and says whether `a/b/` may be listed, where it says anything about listing.
-            found |= {
+            # `a/+` matches `a/b`, so it also applies to listing `a/b/` if it has list or deny.
+            matches |= {
                 pattern: granted
-                for pattern, granted in self._wild(path.removesuffix("/")).items()
+                for pattern, granted in self._wildcard_matches(path.removesuffix("/")).items()
                 if granted.capabilities & _ABOUT_LISTS
             }
-        wild = sorted(found.items(), key=lambda match: priority(match[0]), reverse=True)
+        wild = sorted(matches.items(), key=lambda match: priority(match[0]), reverse=True)
         return tuple(granted for _, granted in ([exact, *wild] if exact is not None else wild))
 
-    def _wild(self, path: str) -> dict[str, Granted]:
-        """The patterns with wildcards that match."""
-        found = dict(self._plain.trie.matches(path))
-        return found if self._own is None else found | dict(self._own.trie.matches(path))  # which hold the plain rules
+    def _wildcard_matches(self, path: str) -> dict[str, Granted]:
+        """Return the matching wildcard patterns."""
+        matches = dict(self._plain.trie.matches(path))
+        return (
+            matches if self._own is None else matches | dict(self._own.trie.matches(path))
+        )  # these include the plain rules
 
     def _same_beside(self, path: str) -> bool:
         return self._plain.trie.same_beside(path) and (self._own is None or self._own.trie.same_beside(path))
@@ -241,7 +253,7 @@ class Acl:
 
 
 class _Compiled:
-    """Rules by the pattern that they are on. below: rules that count as well where the pattern is the same."""
+    """Rules indexed by pattern. below: other rules to merge in where the pattern is the same."""
 
     def __init__(self, rules: Iterable[tuple[str, Source]], below: _Compiled | None = None) -> None:
         sources: dict[str, list[Source]] = {}
@@ -251,7 +263,9 @@ class _Compiled:
             for pattern, listed in sources.items():
                 if (same := below.granted.get(pattern)) is not None:
                     listed[:0] = same.sources
-        self.granted: Mapping[str, Granted] = {pattern: _unite(pattern, listed) for pattern, listed in sources.items()}
+        self.granted: Mapping[str, Granted] = {
+            pattern: _merge_rules(pattern, listed) for pattern, listed in sources.items()
+        }
         segments = [pattern.split("/") for pattern in self.granted]
         self.weight = sum(len(names) for names in segments if "+" in names)
         self.trie: Trie[Granted] = Trie()
@@ -259,32 +273,41 @@ class _Compiled:
             self.trie.add(pattern, granted)
 
 
-def _judge(granted: Granted, asked: AccessRequest) -> tuple[Reason, Capability | None, str]:
+def _evaluate(granted: Granted, access: AccessRequest) -> tuple[Reason, Capability | None, str]:
     if Capability.DENY in granted.capabilities:
-        return Reason.DENIED, None, "the rule denies everything on this path"
-    needed = _NEEDS[asked.operation]
+        return Reason.DENIED, None, "the rule denies all access to this path"
+    needed = _REQUIRED_CAPABILITY[access.operation]
     if needed not in granted.capabilities:
-        return Reason.MISSING, needed, f'the rule does not give the capability "{needed}"'
-    if asked.sudo and Capability.SUDO not in granted.capabilities:
-        return Reason.SUDO, Capability.SUDO, 'the path also needs the capability "sudo", and the rule does not give it'
-    if not asked.settled and (detail := _wrapping(granted, asked.wrap_s)):  # what has waited was kept wrapped
+        return Reason.MISSING, needed, f'the rule does not grant the capability "{needed}"'
+    if access.sudo and Capability.SUDO not in granted.capabilities:
+        return (
+            Reason.SUDO,
+            Capability.SUDO,
+            'the path also requires the capability "sudo", which the rule does not grant',
+        )
+    if not access.settled and (
+        detail := _check_wrapping(granted, access.wrap_s)
+    ):  # an approved request was already wrapped
         return Reason.WRAPPING, None, detail
-    if asked.operation in _BOUNDED and (
-        detail := refusal(asked.data, allowed=granted.allowed, denied=granted.denied, required=granted.required)
+    if access.operation in _CONSTRAINED and (
+        detail := refusal(access.data, allowed=granted.allowed, denied=granted.denied, required=granted.required)
     ):
         return Reason.PARAMETER, None, detail
-    missing = [one.missing(asked.address, asked.now, needed, settled=asked.settled) for one in granted.conditions]
+    missing = [
+        condition.missing(access.address, access.now, needed, settled=access.settled)
+        for condition in granted.conditions
+    ]
     if lacks := next((wanted for wanted in Wanted if wanted in missing), None):
         return Reason(lacks.value), None, DETAILS[lacks]
     return Reason.ALLOWED, None, ""
 
 
-def _wrapping(granted: Granted, wrap_s: int | None) -> str:
+def _check_wrapping(granted: Granted, wrap_s: int | None) -> str:
     low, high = granted.min_wrapping_s, granted.max_wrapping_s
     if not low and not high:
         return ""
     if wrap_s is None:
-        return "the rule wants the answer wrapped: ask for a wrapping TTL"
+        return "the rule requires response wrapping: set a wrapping TTL"
     if wrap_s < low:
         return f"the wrapping TTL is below the rule's minimum of {low} s"
     if high and wrap_s > high:
@@ -292,7 +315,7 @@ def _wrapping(granted: Granted, wrap_s: int | None) -> str:
     return ""
 
 
-def _unite(pattern: str, sources: Sequence[Source]) -> Granted:
+def _merge_rules(pattern: str, sources: Sequence[Source]) -> Granted:
     rules = [source.rule for source in sources]
     capabilities = frozenset[Capability]().union(*(rule.capabilities for rule in rules))
     if Capability.DENY in capabilities:
@@ -312,7 +335,7 @@ def _unite(pattern: str, sources: Sequence[Source]) -> Granted:
 
 
 def _join(parts: Sequence[Allowed]) -> Allowed:
-    """Parameters of all the parts; one that has no values in some part stands for every value."""
+    """Merge parameter constraints. A parameter with an empty value list in any part matches every value."""
     joined: dict[str, tuple[Any, ...]] = {}
     for part in parts:
         for name, values in part.items():
@@ -324,5 +347,5 @@ def _join(parts: Sequence[Allowed]) -> Allowed:
 
 
 def _smaller(bounds: Iterable[int]) -> int:
-    """The smallest of the bounds that are set; 0 when none is."""
+    """Return the smallest nonzero limit, or 0 if there is none."""
     return min((bound for bound in bounds if bound), default=0)

@@ -1,5 +1,6 @@
-"""Requests that wait until others have approved them, as Vault's control groups: kept wrapped, and done when they are
-unwrapped, with the state and the policies as they are then.
+"""Control groups: requests that wait for approval by other users, as in Vault Enterprise.
+
+The request is stored under a wrapping token. Unwrapping runs it, against the state and the policies at that time.
 """
 
 from __future__ import annotations
@@ -31,12 +32,12 @@ from holdfast.storage.decoding import decode_record
 from holdfast.storage.transaction import Transaction
 
 _ACCESSOR: Mapping[str, Field] = {
-    "accessor": Text("Of the wrapping token that the request was answered with.", required=True)
+    "accessor": Text("Accessor of the wrapping token that was returned for the pending request.", required=True)
 }
 
 
 class Approval(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody has approved. groups: the names and ids of those that they were in then."""
+    """One entity's approval. groups: the names and IDs of its groups at the time of approval."""
 
     entity_id: str
     entity_name: str
@@ -44,9 +45,15 @@ class Approval(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Waiting(msgspec.Struct, frozen=True, kw_only=True):
-    """A request that waits. data: JSON. token: the hash of the token that asked, namespace: the path of its namespace.
-    factors: the approvals that it waits for. methods: of the second factors that it came with. node: the id of the one
-    node that it is about; empty for a request to the cluster."""
+    """A request that awaits approval.
+
+    data: the parameters, as JSON.
+    token: the hash of the requester's token.
+    namespace: the path of that token's namespace.
+    factors: the required approvals.
+    methods: the MFA methods that the request has passed.
+    node: the ID of the node that the request targets; empty for a cluster-wide request.
+    """
 
     operation: Operation
     path: str
@@ -65,18 +72,18 @@ class Waiting(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def approved(self) -> bool:
-        """Whether enough have."""
+        """Whether the request has enough approvals."""
         return self.settles(self.factors, ())
 
     def settles(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
-        """Whether it has what rules want: approvals, and second factors."""
+        """Return whether the request has the given approvals and has passed the given MFA methods."""
         return self.methods.issuperset(methods) and all(
             sum(not one.groups.isdisjoint(approval.groups) for approval in self.approvals) >= one.approvals
             for one in factors
         )
 
     def request(self, unwrapping: Request) -> Request:
-        """It as it was asked, under the id and from the address of that which unwraps it."""
+        """Rebuild the original request, with the ID and client address of the request that unwraps it."""
         return msgspec.structs.replace(
             unwrapping,
             operation=self.operation,
@@ -97,28 +104,31 @@ class Waiting(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def decoded(waiting: bytes) -> Waiting:
-    """A request as it is stored. Raises Corruption."""
-    return decode_record(waiting, Waiting, "a request that waits")
+    """Decode a stored pending request. Raises Corruption."""
+    return decode_record(waiting, Waiting, "a pending request's record")
 
 
-async def waiting_in(txn: Transaction, kept: Wrapped) -> Waiting:
-    """The request that is kept. Entities that were merged since are one: they approve once, and nothing that one of
-    them has asked for. Nor does what somebody approved count once they are disabled or gone. Raises Corruption."""
-    waiting = decoded(kept.waiting)
+async def waiting_in(txn: Transaction, wrapped: Wrapped) -> Waiting:
+    """Return the pending request under a wrapping token, with only the approvals that still count. Raises Corruption.
+
+    Entities that were merged since count once, and cannot approve a request that one of them made. Approvals by
+    disabled or deleted entities are dropped.
+    """
+    waiting = decoded(wrapped.waiting)
     scope = (await stored_namespaces(txn)).scope(waiting.namespace)
     if scope is None:
         return waiting
-    home, found = Directory(txn.view(identity_prefix(scope))), dict[str, Approval]()
-    asked = await home.moved(waiting.entity_id)
+    directory, valid = Directory(txn.view(identity_prefix(scope))), dict[str, Approval]()
+    requester = await directory.moved(waiting.entity_id)
     for one in waiting.approvals:
-        entity = await home.moved(one.entity_id)
-        if entity is not None and not entity.disabled and (asked is None or entity.id != asked.id):
-            found[entity.id] = msgspec.structs.replace(one, entity_id=entity.id)
-    return msgspec.structs.replace(waiting, approvals=tuple(found.values()))
+        entity = await directory.moved(one.entity_id)
+        if entity is not None and not entity.disabled and (requester is None or entity.id != requester.id):
+            valid[entity.id] = msgspec.structs.replace(one, entity_id=entity.id)
+    return msgspec.structs.replace(waiting, approvals=tuple(valid.values()))
 
 
 async def who_asked(txn: Transaction, waiting: Waiting, remote_address: str, now: datetime) -> Known:
-    """The token that asked for it. Raises FailedPrecondition when it has ended."""
+    """Return the requester's token. Raises FailedPrecondition if it is no longer valid from this address."""
     scope = (await stored_namespaces(txn)).scope(waiting.namespace)
     if scope is not None:
         view, mounted = txn.view(tokens_prefix(scope)), (await mount_table(txn, scope)).auth_uuids
@@ -126,7 +136,10 @@ async def who_asked(txn: Transaction, waiting: Waiting, remote_address: str, now
         ends = now if entry is None else await end_of(view, entry, mounted)
         if entry is not None and ends > now and from_bound(entry, remote_address):
             return Known(waiting.token, entry, scope, ends=ends)
-    raise FailedPrecondition("the token that asked for this has ended, or may not be used from here: ask again")
+    raise FailedPrecondition(
+        "the requester's token has expired, was revoked or cannot be used from this address: send the original"
+        " request again"
+    )
 
 
 async def defer(
@@ -143,17 +156,19 @@ async def defer(
     now: datetime,
     random_bytes: Callable[[int], bytes],
 ) -> Response:
-    """Keep a request in place of doing it; the answer has the token that it can be had with. scope, path: what it is
-    about. node: see Waiting. Raises FailedPrecondition."""
+    """Store a request for approval instead of running it, and return a response with its wrapping token.
+
+    scope, path: the request's target. node: the target node's ID, if any. Raises FailedPrecondition.
+    """
     if not known.hash or known.identity is None:
         raise FailedPrecondition(
-            "this takes the approval of others, who have to know who asks: use a service token of somebody who has"
-            " logged in"
+            "this request requires approval, so the requester must be identifiable: use a service token that"
+            " has an entity, from a login"
         )
     if request.needs:
         raise FailedPrecondition(
-            "this takes the approval of others, and this call cannot wait for it: ask by path, as with `holdfast read`,"
-            " and unwrap the answer once it is approved",
+            "this request requires approval, which this call does not support: send it by path, for example"
+            " with `holdfast read`, and unwrap the response once it is approved",
             details={"ask": "by path"},
         )
     waiting = Waiting(
@@ -171,73 +186,86 @@ async def defer(
         methods=frozenset(methods),
         node=node,
     )
-    kept = Wrapped(
+    wrapped = Wrapped(
         answer=response_codec.encode(Response()),
         path=path,
         created=now,
         ttl_s=min(waits_s, request.wrap_ttl_s or waits_s),
         waiting=msgspec.msgpack.encode(waiting),
     )
-    return await store.keep(txn, kept, scope=scope, now=now, random_bytes=random_bytes)
+    return await store.keep(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
 
 
 def approval_mounts() -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
-    authorize = OperationSpec(_authorize, "Approve a request that waits.", _ACCESSOR)
-    look = OperationSpec(_look, "Who asks for what, and who has approved.", _ACCESSOR, in_turn=False)
+    """Return the system mounts to add to the router."""
+    authorize = OperationSpec(_authorize, "Approve a pending request.", _ACCESSOR)
+    status = OperationSpec(
+        _read_status, "Read a pending request's requester, target and approvals.", _ACCESSOR, in_turn=False
+    )
     paths = [
         PathSpec(name, {Operation.UPDATE: one}, one.help, tree=True)
-        for name, one in (("authorize", authorize), ("request", look))
+        for name, one in (("authorize", authorize), ("request", status))
     ]
-    return [SystemMount("sys/control-group/", Paths("control-group", "Approval by others.", paths), wrapping_prefix)]
+    return [
+        SystemMount(
+            "sys/control-group/",
+            Paths("control-group", "Control groups: requests that require approval by other users.", paths),
+            wrapping_prefix,
+        )
+    ]
 
 
-async def _found(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, Known, Wrapped, Waiting]:
+async def _load_pending(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, Known, Wrapped, Waiting]:
     assert isinstance(tree, Transaction)
     token = await named(tree.view(tokens_prefix(ctx.scope)), ctx.data["accessor"], now=ctx.now)
     known = None if token is None else Known(token.hash, token.entry, ctx.scope)
-    kept = None if known is None else await store.find(tree, known)
-    if known is None or kept is None or not kept.waiting:
-        raise InvalidArgument("no request of this accessor waits: it has ended, or was done", field="accessor")
-    return tree, known, kept, await waiting_in(tree, kept)
+    wrapped = None if known is None else await store.find(tree, known)
+    if known is None or wrapped is None or not wrapped.waiting:
+        raise InvalidArgument(
+            "no pending request has this accessor: it has expired or was already run", field="accessor"
+        )
+    return tree, known, wrapped, await waiting_in(tree, wrapped)
 
 
 async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
-    txn, token, kept, waiting = await _found(ctx, tree)
+    txn, token, wrapped, waiting = await _load_pending(ctx, tree)
     subject = ctx.caller.facts
     if not isinstance(subject, Subject):
-        raise PermissionDenied("permission denied: the token has no entity, and who approves has to be known: log in")
-    await _check_another(txn, waiting, subject)
-    own = frozenset(name for group in subject.groups for name in (group.id, group.name))
-    if all(one.groups.isdisjoint(own) for one in waiting.factors):
-        raise PermissionDenied("permission denied: you are in none of the groups that may approve this")
+        raise PermissionDenied("permission denied: an approver's token must have an entity; log in with an auth method")
+    await _check_approver(txn, waiting, subject)
+    group_names = frozenset(name for group in subject.groups for name in (group.id, group.name))
+    if all(one.groups.isdisjoint(group_names) for one in waiting.factors):
+        raise PermissionDenied("permission denied: you are not in any of the groups that can approve this request")
     others = tuple(one for one in waiting.approvals if one.entity_id != subject.id)
-    approval = Approval(entity_id=subject.id, entity_name=subject.name, groups=own)
+    approval = Approval(entity_id=subject.id, entity_name=subject.name, groups=group_names)
     waiting = msgspec.structs.replace(waiting, approvals=(*others, approval))
-    store.put(txn, token, msgspec.structs.replace(kept, waiting=msgspec.msgpack.encode(waiting)))
+    store.put(txn, token, msgspec.structs.replace(wrapped, waiting=msgspec.msgpack.encode(waiting)))
     return Response(data={"approved": waiting.approved})
 
 
-async def _check_another(txn: Transaction, waiting: Waiting, subject: Subject) -> None:
-    """Raise PermissionDenied when it is who asked, or somebody of another namespace: it has groups of its own, which
-    may have the same names."""
+async def _check_approver(txn: Transaction, waiting: Waiting, subject: Subject) -> None:
+    """Raise PermissionDenied if the approver is the requester, or is from another namespace, whose groups may have the
+    same names.
+    """
     scope = (await stored_namespaces(txn)).scope(waiting.namespace)
-    home = None if scope is None else Directory(txn.view(identity_prefix(scope)))
-    if home is None or await home.entity(subject.id) is None:
-        raise PermissionDenied("permission denied: the groups are of the namespace in which who asked has logged in")
-    asked = await home.moved(waiting.entity_id)
-    if asked is None or asked.id == subject.id:
-        raise PermissionDenied("permission denied: nobody approves what they have asked for themselves")
+    directory = None if scope is None else Directory(txn.view(identity_prefix(scope)))
+    if directory is None or await directory.entity(subject.id) is None:
+        raise PermissionDenied(
+            "permission denied: the approver must have logged in to the same namespace as the requester"
+        )
+    requester = await directory.moved(waiting.entity_id)
+    if requester is None or requester.id == subject.id:
+        raise PermissionDenied("permission denied: you cannot approve your own request")
 
 
-async def _look(ctx: HandlerContext, tree: StorageView) -> Response:
-    _, _, kept, waiting = await _found(ctx, tree)
-    shown: dict[str, Any] = {
+async def _read_status(ctx: HandlerContext, tree: StorageView) -> Response:
+    _, _, wrapped, waiting = await _load_pending(ctx, tree)
+    status: dict[str, Any] = {
         "approved": waiting.approved,
-        "request_path": kept.path,
+        "request_path": wrapped.path,
         "request_operation": waiting.operation.value,
         "request_entity": {"id": waiting.entity_id, "name": waiting.entity_name},
         "request_node": waiting.node,
         "authorizations": [{"entity_id": one.entity_id, "entity_name": one.entity_name} for one in waiting.approvals],
     }
-    return Response(data=shown)
+    return Response(data=status)

@@ -1,5 +1,4 @@
-"""What a rule may want beside the capability: from where, when, with a second factor, and with the approval of others.
-Pure.
+"""Conditions that a policy rule can add to its capabilities: source network, time of day, MFA and approval.
 
     path "secret/data/prod/*" {
       capabilities  = ["read"]
@@ -9,7 +8,7 @@ Pure.
       control_group = { factor "ops" { identity { group_names = ["ops"] approvals = 2 } } }
     }
 
-The conditions of all rules on one pattern hold together: each of them wants to be met.
+If several rules have the same pattern, all their conditions must be met.
 """
 
 from __future__ import annotations
@@ -29,17 +28,17 @@ from holdfast.core.plugin.forms import contained
 from holdfast.proto.errors import InvalidArgument
 
 APPROVAL_S = 86_400
-"""How long a request waits for approval where its rule does not say."""
+"""The default time that a request waits for approval, in seconds."""
 
 _DAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 _WINDOW = re.compile(
     r"(?:(?P<days>[A-Za-z,\-]+)\s+)?(?P<from>[0-2]\d:[0-5]\d)\s*-\s*(?P<to>[0-2]\d:[0-5]\d)(?:\s+(?P<zone>[\w+\-/]+))?"
 )
-_DURATION = Duration("How long a request waits.")
+_DURATION = Duration("Maximum time that a request waits for approval.")
 
 
 class Wanted(enum.StrEnum):
-    """What is missing."""
+    """A condition that a request does not meet."""
 
     NETWORK = "network"
     TIME = "time"
@@ -49,8 +48,10 @@ class Wanted(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """A time of day on some days of the week. begin, end: minutes since midnight; one that ends before it begins ends
-    on the next day."""
+    """A daily time window on some weekdays.
+
+    begin, end: minutes since midnight. If `end` is before `begin`, the window ends on the next day.
+    """
 
     days: frozenset[int]
     begin: int
@@ -58,7 +59,7 @@ class Window:
     zone: str
 
     def holds(self, now: datetime) -> bool:
-        """Whether a moment is in it. A zone that this node does not know is never in it."""
+        """Return whether a time is inside the window. Always False if this node does not know the time zone."""
         zone = zone_of(self.zone)
         if zone is None:
             return False
@@ -72,8 +73,11 @@ class Window:
 
 @dataclass(frozen=True, slots=True)
 class Factor:
-    """Approvals that a request waits for. operations: the capabilities that it is about; none for all. groups: names
-    and ids; those who approve are in one of them."""
+    """A required number of approvals.
+
+    groups: names and IDs; each approver must be in one of these groups.
+    operations: the capabilities that require the approvals; empty for all.
+    """
 
     name: str
     groups: frozenset[str]
@@ -83,7 +87,7 @@ class Factor:
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """Of one rule. waits_s: how long a request waits for approval."""
+    """The conditions of one rule. waits_s: how long a request waits for approval."""
 
     networks: tuple[str, ...] = field(default=(), repr=False)
     windows: tuple[Window, ...] = ()
@@ -92,8 +96,10 @@ class Conditions:
     waits_s: int = APPROVAL_S
 
     def missing(self, address: str, now: datetime | None, operation: str, *, settled: bool) -> Wanted | None:
-        """What a request lacks, the first that is. address: "host:port". settled: whether its second factor was proven
-        and it was approved."""
+        """Return the first condition that a request does not meet, or None.
+
+        address: "host:port". settled: the request has passed MFA and obtained its approvals.
+        """
         if self.networks and not contained(address, self.networks):
             return Wanted.NETWORK
         if self.windows and not (now is not None and any(window.holds(now) for window in self.windows)):
@@ -105,34 +111,34 @@ class Conditions:
         return None
 
     def factors_for(self, operation: str) -> Sequence[Factor]:
-        """The approvals that an operation takes."""
-        return [one for one in self.factors if not one.operations or operation in one.operations]
+        """Return the approvals that an operation requires."""
+        return [element for element in self.factors if not element.operations or operation in element.operations]
 
 
 DETAILS: Mapping[Wanted, str] = {
-    Wanted.NETWORK: "the rule is for other networks than that of the request (bound_cidrs)",
-    Wanted.TIME: "the rule is for other times of the day or the week (allowed_times)",
-    Wanted.SECOND_FACTOR: "the rule wants a second factor with each request (mfa_methods)",
-    Wanted.APPROVAL: "the rule wants the approval of others (control_group)",
+    Wanted.NETWORK: "the rule does not allow the request's source address (bound_cidrs)",
+    Wanted.TIME: "the rule does not allow requests at this time (allowed_times)",
+    Wanted.SECOND_FACTOR: "the rule requires MFA on every request (mfa_methods)",
+    Wanted.APPROVAL: "the rule requires approval by other users (control_group)",
 }
 
 
 @lru_cache(maxsize=256)
 def zone_of(name: str) -> ZoneInfo | None:
-    """A time zone; None for one that there is not."""
+    """Return a time zone, or None if it is unknown."""
     try:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):
         return None
 
 
-# --- as they are written
+# --- parsing
 
 MEMBERS = ("bound_cidrs", "allowed_times", "mfa_methods", "control_group")
 
 
 def read(members: Mapping[str, Value], capabilities: frozenset[str]) -> Conditions | None:
-    """The conditions among a rule's members; None without any. Raises Misplaced."""
+    """Parse the conditions among a rule's keys, or return None if there are none. Raises Misplaced."""
     if not members.keys() & set(MEMBERS):
         return None
     factors, waits_s = _control_group(members.get("control_group"), capabilities)
@@ -146,19 +152,19 @@ def read(members: Mapping[str, Value], capabilities: frozenset[str]) -> Conditio
 
 
 def _texts(value: Value | None, name: str) -> Sequence[Value]:
-    """A list that holds something: an empty one would let everybody in, or nobody."""
+    """Parse a non-empty list of strings. An empty list is ambiguous: it could allow everyone or no one."""
     if value is None:
         return ()
     if not isinstance(value.value, list) or not value.value:
-        refuse(value.at, f'{name} must be a list of strings, such as ["..."], that is not empty')
-    for one in value.value:
-        _text(one)
+        refuse(value.at, f'{name} must be a non-empty list of strings, such as ["..."]')
+    for element in value.value:
+        _text(element)
     return value.value
 
 
 def _text(value: Value) -> str:
     if not isinstance(value.value, str) or not value.value:
-        refuse(value.at, "expected a string between quotes")
+        refuse(value.at, "expected a quoted string")
     return value.value
 
 
@@ -166,16 +172,16 @@ def _network(value: Value) -> str:
     try:
         return str(ipaddress.ip_network(_text(value), strict=False))
     except ValueError:
-        refuse(value.at, 'this is no network, such as "10.0.0.0/8", and no address')
+        refuse(value.at, 'expected an IP address or a CIDR block, such as "10.0.0.0/8"')
 
 
 def _window(value: Value) -> Window:
-    found = _WINDOW.fullmatch(_text(value).strip())
-    begin, end = (_minute(found[part]) if found else -1 for part in ("from", "to"))
-    days = _days(found["days"]) if found else None
-    if found is None or days is None or not (0 <= begin < 1440 and 0 <= end <= 1440) or begin == end:
-        refuse(value.at, 'this is no time, such as "Mon-Fri 08:00-18:00 Europe/Berlin"')
-    return Window(days, begin, end, found["zone"] or "UTC")
+    parsed = _WINDOW.fullmatch(_text(value).strip())
+    begin, end = (_minute(parsed[part]) if parsed else -1 for part in ("from", "to"))
+    days = _days(parsed["days"]) if parsed else None
+    if parsed is None or days is None or not (0 <= begin < 1440 and 0 <= end <= 1440) or begin == end:
+        refuse(value.at, 'expected a time window, such as "Mon-Fri 08:00-18:00 Europe/Berlin"')
+    return Window(days, begin, end, parsed["zone"] or "UTC")
 
 
 def _minute(text: str) -> int:
@@ -184,21 +190,21 @@ def _minute(text: str) -> int:
 
 
 def _days(text: str | None) -> frozenset[int] | None:
-    """`Mon-Fri`, `Sat,Sun`; every day without."""
+    """Parse weekdays such as `Mon-Fri` or `Sat,Sun`. None means every day; invalid input returns None."""
     if text is None:
         return frozenset(range(7))
-    found: set[int] = set()
+    parsed: set[int] = set()
     for part in text.lower().split(","):
         first, dash, last = part.partition("-")
         if first not in _DAYS or (last if dash else first) not in _DAYS:
             return None
         begin, end = _DAYS.index(first), _DAYS.index(last if dash else first)
-        found |= {day % 7 for day in range(begin, end + 1 if end >= begin else end + 8)}
-    return frozenset(found)
+        parsed |= {day % 7 for day in range(begin, end + 1 if end >= begin else end + 8)}
+    return frozenset(parsed)
 
 
 def _control_group(value: Value | None, capabilities: frozenset[str]) -> tuple[tuple[Factor, ...], int]:
-    """Vault's: factors, each with an identity."""
+    """Parse a `control_group` block in Vault's format. Return its factors and its TTL."""
     if value is None:
         return (), APPROVAL_S
     factors: list[Factor] = []
@@ -210,13 +216,13 @@ def _control_group(value: Value | None, capabilities: frozenset[str]) -> tuple[t
             except InvalidArgument:
                 refuse(item.at, f'{item.key} must be a duration, such as "4h"')
             if not waits_s:
-                refuse(item.at, f"{item.key} must be a second or more")
+                refuse(item.at, f"{item.key} must be at least one second")
         elif item.key == "factor" and item.labels:
             factors.append(_factor(item.labels[0], item.value, capabilities))
         elif item.key == "factor":  # JSON
-            factors += [_factor(one.key, one.value, capabilities) for one in _body(item.value).items]
+            factors += [_factor(element.key, element.value, capabilities) for element in _body(item.value).items]
         else:
-            refuse(item.at, 'a control_group has ttl, and factor "name" { ... }')
+            refuse(item.at, 'a control_group accepts only ttl and factor "name" { ... }')
     if not factors:
         refuse(value.at, 'a control_group needs a factor "name" { identity { group_names = [...] approvals = 1 } }')
     return tuple(factors), waits_s
@@ -227,19 +233,19 @@ def _factor(name: str, value: Value, capabilities: frozenset[str]) -> Factor:
     approvals, operations = 0, frozenset[str]()
     for item in _body(value).items:
         if item.key == "controlled_capabilities":
-            operations = frozenset(_text(one) for one in _texts(item.value, item.key))
+            operations = frozenset(_text(element) for element in _texts(item.value, item.key))
             if not operations <= capabilities:
                 refuse(item.at, "controlled_capabilities must be among the rule's capabilities")
         elif item.key == "identity":
-            for one in _body(item.value).items:
-                if one.key in ("group_names", "group_ids"):
-                    groups |= {_text(text) for text in _texts(one.value, one.key)}
-                elif one.key == "approvals" and type(one.value.value) is int and 0 < one.value.value <= 100:
-                    approvals = one.value.value
+            for element in _body(item.value).items:
+                if element.key in ("group_names", "group_ids"):
+                    groups |= {_text(text) for text in _texts(element.value, element.key)}
+                elif element.key == "approvals" and type(element.value.value) is int and 0 < element.value.value <= 100:
+                    approvals = element.value.value
                 else:
-                    refuse(one.at, "an identity has group_names, group_ids, and approvals from 1 to 100")
+                    refuse(element.at, "an identity accepts only group_names, group_ids and approvals (1 to 100)")
         else:
-            refuse(item.at, "a factor has an identity, and controlled_capabilities")
+            refuse(item.at, "a factor accepts only identity and controlled_capabilities")
     if not groups or not approvals:
         refuse(value.at, "a factor needs an identity with groups and approvals")
     return Factor(name, frozenset(groups), approvals, operations)

@@ -1,4 +1,4 @@
-"""`sys/policies/acl`: the policies; `sys/capabilities-*` and `sys/why-denied`: what they mean for a token."""
+"""`sys/policies/acl` manages policies; `sys/capabilities-*` and `sys/why-denied` evaluate them for a token."""
 
 from __future__ import annotations
 
@@ -44,50 +44,52 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
 PATHS_MAX = 256
-"""How many paths one request may ask the capabilities of."""
+"""The maximum number of paths in one capabilities request."""
 
 
-_TOKEN: dict[str, Field] = {"token": Text("The token.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)}
+_TOKEN: dict[str, Field] = {
+    "token": Text("Token whose capabilities are checked.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
+}
 
 _TEXT: dict[str, Field] = {
-    "policy": Text("Its text, HCL or JSON, or that in base64.", bytes_max=2 * TEXT_BYTES_MAX),
-    "rules": Text("The same, by its older name.", bytes_max=2 * TEXT_BYTES_MAX, deprecated="policy"),
+    "policy": Text("Policy document in HCL or JSON, optionally base64-encoded.", bytes_max=2 * TEXT_BYTES_MAX),
+    "rules": Text("Deprecated name for policy.", bytes_max=2 * TEXT_BYTES_MAX, deprecated="policy"),
 }
 
 _BUILT_IN = (DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY)
 
 
 def policy_mounts(policies: StoredPolicies, batch: BatchTokens) -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
-    asking = _Asking(policies, batch)
+    """Return the system mounts to add to the router."""
+    queries = _CapabilityQueries(policies, batch)
     return [
         SystemMount("sys/policies/acl/", _Policies(policies), policy_prefix),
         SystemMount("sys/policy/", _Policies(policies), policy_prefix),  # Vault's older name
-        *map(_asked, asking.paths()),
+        *map(_single_path_mount, queries.paths()),
     ]
 
 
-def _asked(spec: PathSpec) -> SystemMount:
-    """A mount that is one path. `spec.pattern` is its name below `sys/`."""
+def _single_path_mount(spec: PathSpec) -> SystemMount:
+    """Return a system mount for a single path. `spec.pattern` is its name below `sys/`."""
     help_ = spec.help or next(iter(spec.operations.values())).help
-    path = PathSpec("", spec.operations, help_, sudo=spec.sudo, tree=True)  # policies and tokens
+    path = PathSpec("", spec.operations, help_, sudo=spec.sudo, tree=True)  # reads policies and tokens
     return SystemMount(f"sys/{spec.pattern}/", Paths(spec.pattern, help_, (path,)), policy_prefix)
 
 
 class _Policies:
-    """Reading and writing policies."""
+    """Serves `sys/policies/acl`."""
 
     type = "policy"
-    help = "The policies: what tokens may do."
+    help = "ACL policies, which define what tokens may do."
 
     def __init__(self, policies: StoredPolicies) -> None:
         self._policies = policies
 
     def paths(self) -> Sequence[PathSpec]:
         listing = OperationSpec(_list, "List the policies.")
-        writing = OperationSpec(self._write, "Write a policy.", _TEXT)
+        writing = OperationSpec(self._write, "Create or update a policy.", _TEXT)
         return (
-            PathSpec("", {Operation.READ: listing, Operation.LIST: listing}, "The names of the policies."),
+            PathSpec("", {Operation.READ: listing, Operation.LIST: listing}, "The names of the ACL policies."),
             PathSpec(
                 "{name}",
                 {
@@ -95,8 +97,8 @@ class _Policies:
                     Operation.UPDATE: writing,
                     Operation.DELETE: OperationSpec(_delete, "Delete a policy."),
                 },
-                "A policy.",
-                captures={"name": "Its name; upper case counts as lower case."},
+                "An ACL policy.",
+                captures={"name": "Name of the policy. It is converted to lowercase."},
                 caseless=True,
                 exists=_exists,
             ),
@@ -108,13 +110,13 @@ class _Policies:
             raise InvalidArgument(f"the policy {name} cannot be changed", field="name")
         text = plain(ctx.data["policy"] or ctx.data["rules"])
         if not text.strip():
-            raise InvalidArgument("give the text of the policy", field="policy")
+            raise InvalidArgument("policy is required: provide the policy document", field="policy")
         rules = await self._policies.parse(text)
         windows = [window for rule in rules if rule.conditions is not None for window in rule.conditions.windows]
         if any(zone_of(window.zone) is None for window in windows):
-            raise InvalidArgument("allowed_times names a time zone that there is not", field="policy")
+            raise InvalidArgument("allowed_times contains an unknown time zone", field="policy")
         view.put(name, encode_policy(text))
-        return Response(warnings=() if rules else ("the policy has no rule, so it allows nothing",))
+        return Response(warnings=() if rules else ("the policy has no rules, so it allows nothing",))
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
@@ -132,7 +134,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     name = policy_name(ctx.fields["name"].lower())
     text = "" if name == ROOT_POLICY else policy_text(name, await view.get(name))
     if text is None:
-        raise NotFound("there is no policy of this name: see sys/policies/acl")
+        raise NotFound("no such policy: see sys/policies/acl")
     return Response(data={"name": name, "policy": text, "rules": text})
 
 
@@ -146,8 +148,8 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 @dataclass(frozen=True)
-class _Who:
-    """Whose policies are asked about. token_policies: those of the token itself."""
+class _PolicyHolder:
+    """The holder of the policies being evaluated. token_policies: those attached to the token itself."""
 
     scope: Scope
     token_policies: tuple[str, ...]
@@ -158,40 +160,55 @@ class _Who:
         return tuple(sorted({*self.token_policies, *(() if self.identity is None else self.identity.policies)}))
 
 
-class _Asking:
-    """What policies mean, for paths relative to the request's namespace. The view is the whole tree."""
+class _CapabilityQueries:
+    """Evaluates policies for paths relative to the request's namespace. Its handlers receive the whole storage tree."""
 
     def __init__(self, policies: StoredPolicies, batch: BatchTokens) -> None:
         self._policies = policies
         self._batch = batch
 
     def paths(self) -> Sequence[PathSpec]:
-        accessor = "Names the token that is asked about."
-        asking: dict[str, Field] = {
-            "paths": Texts("The paths, a list or separated by commas.", count_max=PATHS_MAX),
-            "path": Texts("The same, by its older name.", count_max=PATHS_MAX),
-            "sources": Boolean("Whether to show what gives each policy.", default=False),
+        accessor = "Accessor of the token to check."
+        queries: dict[str, Field] = {
+            "paths": Texts("Paths to check, as a list or separated by commas.", count_max=PATHS_MAX),
+            "path": Texts("Deprecated name for paths.", count_max=PATHS_MAX),
+            "sources": Boolean("Include the source of each policy: the token, the entity or a group.", default=False),
         }
-        asked_for = {
-            "path": Text("The path that was refused.", required=True),
-            "operation": Text("What was to be done.", default="read", choices=tuple(Operation)),
+        why_fields = {
+            "path": Text("Path of the denied request.", required=True),
+            "operation": Text("Operation of the denied request.", default="read", choices=tuple(Operation)),
             "accessor": Text(accessor),
-            "policies": Texts("Names of policies to ask about instead of a token's.", count_max=PATHS_MAX),
-            "parameters": Object("The request's parameters."),
-            "wrap_ttl": Duration("The wrapping TTL that was asked for."),
-            "remote_address": Text("From where it was asked, for rules about networks."),
+            "policies": Texts("Policies to evaluate instead of a token's policies.", count_max=PATHS_MAX),
+            "parameters": Object("Parameters of the denied request."),
+            "wrap_ttl": Duration("Wrapping TTL of the denied request."),
+            "remote_address": Text("Client IP address of the denied request, for rules with bound_cidrs."),
         }
-        of_own = {**asking, "token": Text("Not looked at: clients send the one that asks.", secret=True)}
-        of_accessor = {**asking, "accessor": Text(accessor, required=True)}
+        of_own = {
+            **queries,
+            "token": Text("Ignored. Accepted because Vault clients send the calling token.", secret=True),
+        }
+        of_accessor = {**queries, "accessor": Text(accessor, required=True)}
         return (
-            _question("capabilities-self", self._own, "What the token may do.", of_own),
-            _question("capabilities", self._of_token, "What a token may do.", {**asking, **_TOKEN}),
-            _question("capabilities-accessor", self._of_accessor, "What a token may do.", of_accessor),
-            _question(
+            _query_path(
+                "capabilities-self", self._own, "Return the calling token's capabilities on the given paths.", of_own
+            ),
+            _query_path(
+                "capabilities",
+                self._of_token,
+                "Return a token's capabilities on the given paths.",
+                {**queries, **_TOKEN},
+            ),
+            _query_path(
+                "capabilities-accessor",
+                self._of_accessor,
+                "Return a token's capabilities on the given paths.",
+                of_accessor,
+            ),
+            _query_path(
                 "why-denied",
-                self._why,
-                "Which rules decide on a request, and what is missing.",
-                asked_for,
+                self._why_denied,
+                "Explain which policy rules decide a request and what it lacks.",
+                why_fields,
                 sudo=True,
             ),
         )
@@ -199,93 +216,93 @@ class _Asking:
     async def _own(self, ctx: HandlerContext, view: StorageView) -> Response:
         caller = ctx.caller
         return await self._capabilities(
-            ctx, view, await _who(view, caller.scope, caller.token_policies, caller.entity_id)
+            ctx, view, await _load_holder(view, caller.scope, caller.token_policies, caller.entity_id)
         )
 
     async def _of_token(self, ctx: HandlerContext, view: StorageView) -> Response:
-        token, kept = ctx.data["token"], _tree(view).view(tokens_prefix(ctx.scope))
+        token, token_store = ctx.data["token"], _tree(view).view(tokens_prefix(ctx.scope))
         if token.startswith(BATCH_PREFIX):
-            found = await self._batch.known(kept, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
+            result = await self._batch.known(token_store, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
         else:
-            found = await tokens.by_token(kept, token, now=ctx.now, mounted=ctx.auth_mounts)
-        return await self._capabilities(ctx, view, await _holder(ctx, view, found))
+            result = await tokens.by_token(token_store, token, now=ctx.now, mounted=ctx.auth_mounts)
+        return await self._capabilities(ctx, view, await _holder(ctx, view, result))
 
     async def _of_accessor(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return await self._capabilities(ctx, view, await _named(ctx, view))
+        return await self._capabilities(ctx, view, await _holder_by_accessor(ctx, view))
 
-    async def _capabilities(self, ctx: HandlerContext, view: StorageView, who: _Who) -> Response:
+    async def _capabilities(self, ctx: HandlerContext, view: StorageView, holder: _PolicyHolder) -> Response:
         paths = ctx.data["paths"] or ctx.data["path"]
         if not paths:
-            raise InvalidArgument("give the paths to ask about", field="paths")
-        if ROOT_POLICY in who.policies:
-            found = {path: [ROOT_POLICY] for path in paths}
+            raise InvalidArgument("paths is required: provide at least one path", field="paths")
+        if ROOT_POLICY in holder.policies:
+            result = {path: [ROOT_POLICY] for path in paths}
         else:
-            acl = await self._acl(view, who)
-            below = ctx.scope.path.removeprefix(who.scope.path)
+            acl = await self._acl(view, holder)
+            below = ctx.scope.path.removeprefix(holder.scope.path)
 
             def capabilities() -> dict[str, list[str]]:
                 return {path: sorted(acl.capabilities(below + path.removeprefix("/"))) for path in paths}
 
-            found = await self._policies.ask(acl, capabilities, times=len(paths))
-        answer: dict[str, Any] = {**found}
+            result = await self._policies.ask(acl, capabilities, times=len(paths))
+        data: dict[str, Any] = {**result}
         if len(paths) == 1:
-            answer["capabilities"] = found[paths[0]]  # as Vault answers for one path
+            data["capabilities"] = result[paths[0]]  # as Vault does for a single path
         if ctx.data["sources"]:
-            answer["policy_sources"] = _sources(who)
-        return Response(data=answer)
+            data["policy_sources"] = _sources(holder)
+        return Response(data=data)
 
-    async def _why(self, ctx: HandlerContext, view: StorageView) -> Response:
+    async def _why_denied(self, ctx: HandlerContext, view: StorageView) -> Response:
         operation = Operation(ctx.data["operation"] or "read")
         path = ctx.data["path"].removeprefix("/")
         split(path, operation)
         names = ctx.data["policies"]
-        who = None if names else await _named(ctx, view)
-        head: dict[str, Any] = {"path": path, "operation": operation.value}
-        head["policies"] = list(who.policies) if who is not None else list(names)
-        if who is not None:
-            head["policy_sources"] = _sources(who)
-        if ROOT_POLICY in head["policies"]:
-            return Response(data=head | {"allowed": True, "reason": "root", "detail": "the policy root allows it"})
-        asked = AccessRequest(
-            path.removesuffix("/") + "/" if operation is Operation.LIST else path,  # as a request's is
+        holder = None if names else await _holder_by_accessor(ctx, view)
+        summary: dict[str, Any] = {"path": path, "operation": operation.value}
+        summary["policies"] = list(holder.policies) if holder is not None else list(names)
+        if holder is not None:
+            summary["policy_sources"] = _sources(holder)
+        if ROOT_POLICY in summary["policies"]:
+            return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
+        access = AccessRequest(
+            path.removesuffix("/") + "/" if operation is Operation.LIST else path,  # as for a real request
             operation,
             ctx.data["parameters"] or {},
             wrap_s=ctx.data["wrap_ttl"],
             address=f"{ctx.data['remote_address']}:0",
             now=ctx.now,
         )
-        stored = _tree(view).view(policy_prefix(ctx.scope if who is None else who.scope))
-        head["missing_policies"] = [
-            name for name in head["policies"] if policy_text(name, await stored.get(name)) is None
+        stored = _tree(view).view(policy_prefix(ctx.scope if holder is None else holder.scope))
+        summary["missing_policies"] = [
+            name for name in summary["policies"] if policy_text(name, await stored.get(name)) is None
         ]
-        if who is None:
+        if holder is None:
             acl = await self._policies.acl(_tree(view), ctx.scope, names)
         else:
-            acl = await self._acl(view, who)
-        return Response(data=head | _explained(await self._policies.ask(acl, acl.decide, asked), acl))
+            acl = await self._acl(view, holder)
+        return Response(data=summary | _explain(await self._policies.ask(acl, acl.decide, access), acl))
 
-    async def _acl(self, view: StorageView, who: _Who) -> Acl:
-        subject = None if who.identity is None else who.identity.subject
-        return await self._policies.acl(_tree(view), who.scope, who.policies, subject)
+    async def _acl(self, view: StorageView, holder: _PolicyHolder) -> Acl:
+        subject = None if holder.identity is None else holder.identity.subject
+        return await self._policies.acl(_tree(view), holder.scope, holder.policies, subject)
 
 
-def _question(
-    pattern: str, handler: Handler, help_: str, takes: Mapping[str, Field], *, sudo: bool = False
+def _query_path(
+    pattern: str, handler: Handler, help_: str, fields: Mapping[str, Field], *, sudo: bool = False
 ) -> PathSpec:
-    """Changes nothing, so that nobody has to wait for a turn."""
-    return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, takes, in_turn=False)}, sudo=sudo)
+    """Declare a query path. It changes nothing, so it takes no object lock."""
+    return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, fields, in_turn=False)}, sudo=sudo)
 
 
-def _sources(who: _Who) -> dict[str, list[str]]:
-    """What gives each policy: "token", "entity", or "group " and a group's name."""
-    given = {} if who.identity is None else who.identity.sources
+def _sources(holder: _PolicyHolder) -> dict[str, list[str]]:
+    """Return the sources of each policy: "token", "entity", or "group " followed by the group's name."""
+    identity_sources = {} if holder.identity is None else holder.identity.sources
     return {
-        policy: [*(["token"] if policy in who.token_policies else []), *given.get(policy, ())]
-        for policy in who.policies
+        policy: [*(["token"] if policy in holder.token_policies else []), *identity_sources.get(policy, ())]
+        for policy in holder.policies
     }
 
 
-def _explained(decision: Decision, acl: Acl) -> dict[str, Any]:
+def _explain(decision: Decision, acl: Acl) -> dict[str, Any]:
     return {
         "allowed": decision.allowed,
         "reason": decision.reason.value,
@@ -307,27 +324,27 @@ def _rule(granted: Granted) -> dict[str, Any]:
     }
 
 
-async def _named(ctx: HandlerContext, view: StorageView) -> _Who:
+async def _holder_by_accessor(ctx: HandlerContext, view: StorageView) -> _PolicyHolder:
     accessor = ctx.data["accessor"]
     if not accessor:
-        raise InvalidArgument("give the accessor of a token", field="accessor")
+        raise InvalidArgument("accessor is required: provide the accessor of a token", field="accessor")
     store = _tree(view).view(tokens_prefix(ctx.scope))
     return await _holder(ctx, view, await tokens.named(store, accessor, now=ctx.now, mounted=ctx.auth_mounts))
 
 
-async def _holder(ctx: HandlerContext, view: StorageView, found: Known | None) -> _Who:
-    if found is None:
-        raise NotFound("there is no such token, or it has ended")
-    return await _who(view, ctx.scope, found.entry.policies, found.entry.entity_id)
+async def _holder(ctx: HandlerContext, view: StorageView, result: Known | None) -> _PolicyHolder:
+    if result is None:
+        raise NotFound("no such token: it does not exist, has expired or was revoked")
+    return await _load_holder(view, ctx.scope, result.entry.policies, result.entry.entity_id)
 
 
-async def _who(view: StorageView, scope: Scope, policies: tuple[str, ...], entity_id: str) -> _Who:
-    """Raises PermissionDenied when the entity is disabled or gone."""
+async def _load_holder(view: StorageView, scope: Scope, policies: tuple[str, ...], entity_id: str) -> _PolicyHolder:
+    """Return a holder's policies. Raises PermissionDenied if the entity is disabled or deleted."""
     identity = await policies_of(_tree(view).view(identity_prefix(scope)), entity_id) if entity_id else None
-    return _Who(scope, policies, identity)
+    return _PolicyHolder(scope, policies, identity)
 
 
 def _tree(view: StorageView) -> Transaction:
-    """The whole tree: what a mount without a place of its own is given."""
+    """Return the view as a transaction. Paths that declare `tree` receive the whole storage tree."""
     assert isinstance(view, Transaction)
     return view

@@ -1,8 +1,8 @@
-"""What a rule wants of a request beside its capability and can only be had in a write: a code, which counts once, and
-approvals, for which the request waits. The request is served as before, with a handler that sees to these first.
+"""Enforces the policy conditions that need a write: MFA codes, which are single-use, and approvals.
 
-What is no write itself, an action or a stream, asks for leave before it begins: by the same request, served as any
-other, whose handler does nothing (`Request.leave`)."""
+The request's handler is replaced by one that checks these conditions first. An action or a stream is not a write, so it
+first sends the same request with `Request.leave` set, which runs the checks with a no-op handler.
+"""
 
 from __future__ import annotations
 
@@ -27,41 +27,45 @@ from holdfast.storage.transaction import Transaction
 
 
 class Proven(msgspec.Struct, frozen=True):
-    """What has its leave. methods: of the second factors that it has shown."""
+    """The proof that a request has passed MFA. methods: the methods that it passed."""
 
     methods: frozenset[str]
 
     def settles(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
-        """See Waiting."""
+        """Return whether no approvals are required and the given MFA methods have been passed."""
         return not factors and self.methods.issuperset(methods)
 
 
 class NeedsLeave(Exception):
-    """The policies allow it once it has its leave. proven: what it has shown then."""
+    """The policies allow the request once it passes MFA or approval. proven: the proof that it will then have."""
 
     def __init__(self, proven: Proven) -> None:
         super().__init__()
         self.proven = proven
 
 
-async def _nothing(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (a handler)
+async def _no_op(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (a handler)
     return Response()
 
 
 def leave_alone(admitted: Admitted) -> Admitted:
-    """The request without what it asks for."""
-    spec = dataclasses.replace(admitted.route.spec, handler=_nothing, writes=True, reads=False)
+    """Return the request with a no-op handler, so that only its conditions are checked."""
+    spec = dataclasses.replace(admitted.route.spec, handler=_no_op, writes=True, reads=False)
     return Admitted(admitted.known, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
 
 
 def check_leave(settled: Waiting | Proven | None, decisions: Sequence[Decision], operation: str) -> None:
-    """Raise NeedsLeave where a rule wants a code or approval, and FailedPrecondition where one wants more than what the
-    request has shown or waited for."""
-    _, methods, wanted = _wanted(decisions, operation)
-    if settled is None and (methods or wanted):
+    """Raise NeedsLeave if a rule requires MFA or approval that the request has not yet obtained.
+
+    Raises FailedPrecondition if the rules now require more than the request has obtained.
+    """
+    _, methods, approvals = _requirements(decisions, operation)
+    if settled is None and (methods or approvals):
         raise NeedsLeave(Proven(frozenset(methods)))
-    if settled is not None and not settled.settles(wanted, methods):
-        raise FailedPrecondition("the policies have changed and want more for this by now: ask again")
+    if settled is not None and not settled.settles(approvals, methods):
+        raise FailedPrecondition(
+            "the policies have changed and now require additional MFA or approval: send the request again"
+        )
 
 
 async def guarded(
@@ -74,27 +78,29 @@ async def guarded(
     node_id: str,
     random_bytes: Callable[[int], bytes],
 ) -> Admitted:
-    """The request with what the deciding rules want of it. node_id: of the node that a client asked. Raises
-    PermissionDenied when a code is missing."""
-    conditions, methods, wanted = _wanted(decisions, operation)
-    known, request = admitted.known, call.request
-    codes = await _codes(txn, known, call, methods)
-    waits_s = min((one.waits_s for one in conditions if one.factors), default=0)
+    """Return the request with a handler that enforces the MFA and approval conditions of the deciding rules.
+
+    node_id: the node that received the request. Raises PermissionDenied if an MFA code is missing.
+    """
+    conditions, methods, approvals = _requirements(decisions, operation)
+    token, request = admitted.known, call.request
+    codes = await _codes(txn, token, call, methods)
+    waits_s = min((item.waits_s for item in conditions if item.factors), default=0)
     handler, action = admitted.route.spec.handler, admitted.route.spec.action
 
     async def serve(ctx: HandlerContext, view: StorageView) -> Response:
-        assert known.identity is not None or not codes
+        assert token.identity is not None or not codes
         for method, code in codes:
-            identity = txn.view(identity_prefix(known.scope))
+            identity = txn.view(identity_prefix(token.scope))
             if not await factors.prove(identity, ctx.caller.entity_id, method, code, ctx.now):
                 return Response(refusal=WRONG)
-        if not wanted:
+        if not approvals:
             return await handler(ctx, view)
         return await defer(
             txn,
             request,
-            known,
-            wanted,
+            token,
+            approvals,
             methods,
             scope=ctx.scope,
             path=call.place.path,
@@ -105,34 +111,36 @@ async def guarded(
         )
 
     spec = dataclasses.replace(admitted.route.spec, handler=serve, writes=True, reads=False)
-    return Admitted(known, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
+    return Admitted(token, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
 
 
-def _wanted(decisions: Sequence[Decision], operation: str) -> tuple[list[Conditions], list[str], list[Factor]]:
-    """The conditions of the deciding rules, and the methods and approvals among them."""
+def _requirements(decisions: Sequence[Decision], operation: str) -> tuple[list[Conditions], list[str], list[Factor]]:
+    """Return the conditions of the deciding rules, and the MFA methods and approvals that they require."""
     deciding = [decision.deciding for decision in decisions if decision.deciding is not None]
-    conditions = [one for granted in deciding for one in granted.conditions]
-    methods = [name for one in conditions for name in one.methods]
-    return conditions, methods, list(dict.fromkeys(one for c in conditions for one in c.factors_for(operation)))
+    conditions = [item for granted in deciding for item in granted.conditions]
+    methods = [name for item in conditions for name in item.methods]
+    return conditions, methods, list(dict.fromkeys(item for c in conditions for item in c.factors_for(operation)))
 
 
-async def _codes(txn: Transaction, known: Known, call: Call, names: Sequence[str]) -> list[tuple[Method, str]]:
-    """The methods that are wanted, each once, with the codes that the request brings for them."""
+async def _codes(txn: Transaction, token: Known, call: Call, names: Sequence[str]) -> list[tuple[Method, str]]:
+    """Return each required MFA method once, with the code that the request supplies for it."""
     if not names:
         return []
-    if known.identity is None:
-        raise PermissionDenied("permission denied: this takes a second factor, and the token is nobody's: log in")
-    standing, given = await Standing.of(txn, known.scope), from_headers(call.request.mfa)
-    found: dict[str, tuple[Method, str]] = {}
+    if token.identity is None:
+        raise PermissionDenied(
+            "permission denied: this request requires MFA, but the token has no entity; log in with an auth method"
+        )
+    settings, supplied = await Standing.of(txn, token.scope), from_headers(call.request.mfa)
+    codes: dict[str, tuple[Method, str]] = {}
     for name in names:
-        method = standing.method(name)
+        method = settings.method(name)
         if method is None:
-            raise PermissionDenied("permission denied: the policy wants a second factor by a method that is not there")
-        code = given.of(method)
+            raise PermissionDenied("permission denied: the policy requires an MFA method that does not exist")
+        code = supplied.of(method)
         if not code:
             raise PermissionDenied(
-                f"permission denied: this takes a code of the second factor {method.shown}: send it as X-Vault-MFA, or"
-                f" with -mfa={method.shown}:CODE"
+                f"permission denied: this request requires a code for the MFA method {method.shown}: send it"
+                f" as X-Vault-MFA, or with -mfa={method.shown}:CODE"
             )
-        found[method.id] = method, code
-    return list(found.values())
+        codes[method.id] = method, code
+    return list(codes.values())

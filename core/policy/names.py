@@ -1,16 +1,16 @@
-"""Names of policies that every part of the core knows."""
+"""The names of the built-in policies, and the storage prefix of policies."""
 
 from __future__ import annotations
 
 from holdfast.core.mounts.scope import Scope
 
 DEFAULT_POLICY = "default"
-"""The policy that every token has unless it is made without. It can be changed and not deleted."""
+"""The policy that tokens get unless they opt out. It can be changed but not deleted."""
 
 WRAPPING_POLICY = "response-wrapping"
-"""The policy of wrapping tokens. It can neither be changed nor deleted."""
+"""The policy of wrapping tokens. It cannot be changed or deleted."""
 
 
 def policy_prefix(scope: Scope) -> str:
-    """Where the policies of a namespace are."""
+    """Return the storage prefix of a namespace's policies."""
     return scope.shared("policy")

@@ -1,9 +1,8 @@
-"""Whether a request's parameters are what a rule wants. Pure. Names compare without regard to case.
+"""Checks request parameters against a rule's allowed, denied and required parameters. Names are case-insensitive.
 
-Values compare as JSON does, so 1 and "1" differ; a string of a rule may begin or end in `*`, which stands for anything,
-and is itself where it stands alone. Lists are compared item by item, as by Vault 1.21: one item that is denied is
-enough to refuse the list, and all have to be allowed. An engine may take text with commas for a list, or for text: it
-has to be allowed as both.
+Values compare as JSON, so 1 and "1" differ. A string in a rule may begin or end with the wildcard `*`; a lone `*` is
+literal. As in Vault 1.21, lists are compared item by item: every item must be allowed, and one denied item denies the
+list. An engine may read a comma-separated string as a list or as a string, so it must be allowed as both.
 """
 
 from __future__ import annotations
@@ -15,34 +14,34 @@ from holdfast.core.policy.rules import Allowed
 
 
 def refusal(data: Mapping[str, Any], *, allowed: Allowed | None, denied: Allowed, required: frozenset[str]) -> str:
-    """Why the parameters are refused, in words that repeat none of their names or values; empty when they are not."""
-    given = [(name.lower(), value) for name, value in data.items()]  # "a" and "A" are both looked at
-    if missing := required - {name for name, _ in given}:
+    """Return why the parameters are denied, or "" if they are allowed. The text never quotes the request."""
+    parameters = [(name.lower(), value) for name, value in data.items()]  # check both "a" and "A"
+    if missing := required - {name for name, _ in parameters}:
         return f"the rule requires parameters that are missing: {', '.join(sorted(missing))}"
-    if not given:
+    if not parameters:
         return ""
     if "*" in denied:
         return "the rule denies every parameter"
-    if any(name in denied and _any_listed(value, denied[name]) for name, value in given):
-        return "the rule denies a parameter, or the value that one has"
+    if any(name in denied and _any_listed(value, denied[name]) for name, value in parameters):
+        return "the rule denies one of the parameters or its value"
     if not allowed:
         return ""
-    for name, value in given:
+    for name, value in parameters:
         if name not in allowed:
             if "*" not in allowed:
                 return f"the rule does not allow one of the parameters; it allows: {', '.join(sorted(allowed))}"
         elif not _all_listed(value, allowed[name]):
-            return "the rule does not allow the value that a parameter has"
+            return "the rule does not allow the value of one of the parameters"
     return ""
 
 
 def _any_listed(value: object, values: Sequence[Any]) -> bool:
-    """Whether a value, or an item of it, is among those of a rule; every value is when there are none."""
+    """Return whether a value or any of its items matches the rule's values. An empty list matches everything."""
     return not values or _listed(value, values) or any(_listed(item, values) for item in _items(value))
 
 
 def _all_listed(value: object, values: Sequence[Any]) -> bool:
-    """Whether a value, or each item of it, is among those of a rule; every value is when there are none."""
+    """Return whether a value or all of its items match the rule's values. An empty list matches everything."""
     if isinstance(value, list | tuple) and all(_listed(item, values) for item in value):
         return True
     if isinstance(value, str) and "," in value and value not in values:
@@ -51,32 +50,32 @@ def _all_listed(value: object, values: Sequence[Any]) -> bool:
 
 
 def _items(value: object) -> Sequence[object]:
-    """The items of a list, and of text that may be taken for one."""
+    """Return the items of a list or of a comma-separated string."""
     if isinstance(value, str):
         return [item.strip() for item in value.split(",")]
     return value if isinstance(value, list | tuple) else ()
 
 
 def _listed(value: object, values: Sequence[Any]) -> bool:
-    return any(_same(value, one) for one in values)
+    return any(_matches(value, pattern) for pattern in values)
 
 
-def _same(value: object, wanted: object) -> bool:
-    if isinstance(value, str) and isinstance(wanted, str):
-        return _globbed(value, wanted)
-    if isinstance(value, bool) or isinstance(wanted, bool):
-        return value is wanted
-    return value == wanted
+def _matches(value: object, pattern: object) -> bool:
+    if isinstance(value, str) and isinstance(pattern, str):
+        return _matches_glob(value, pattern)
+    if isinstance(value, bool) or isinstance(pattern, bool):
+        return value is pattern
+    return value == pattern
 
 
-def _globbed(value: str, wanted: str) -> bool:
-    head, tail = wanted.startswith("*"), wanted.endswith("*")
-    if wanted == "*":
+def _matches_glob(value: str, pattern: str) -> bool:
+    head, tail = pattern.startswith("*"), pattern.endswith("*")
+    if pattern == "*":
         return value == "*"
     if head and tail:
-        return wanted[1:-1] in value
+        return pattern[1:-1] in value
     if head:
-        return value.endswith(wanted[1:])
+        return value.endswith(pattern[1:])
     if tail:
-        return value.startswith(wanted[:-1])
-    return value == wanted
+        return value.startswith(pattern[:-1])
+    return value == pattern

@@ -1,4 +1,4 @@
-"""`sys/policies/password`: what passwords are made of, and passwords made so. Text and meanings are Vault's:
+"""`sys/policies/password`: password policies, in Vault's format, and password generation.
 
 length = 20
 rule "charset" { charset = "abcdefghijklmnopqrstuvwxyz"  min-chars = 1 }
@@ -29,28 +29,28 @@ T = TypeVar("T")
 
 
 class Charset(msgspec.Struct, frozen=True):
-    """Characters that a password may hold, and how many of them it holds at least."""
+    """A set of allowed characters, and the minimum number of them in a password."""
 
     characters: str
     minimum: int = 0
 
 
 class PasswordPolicy(msgspec.Struct, frozen=True):
-    """What a password is: its length, and the characters in it."""
+    """The length and the character sets of generated passwords."""
 
     length: int
     charsets: tuple[Charset, ...]
 
     def make(self, random_bytes: Callable[[int], bytes]) -> str:
-        """A password: of each set as many characters as it has to hold, the others of all sets, in any order."""
-        every = "".join(dict.fromkeys("".join(charset.characters for charset in self.charsets)))
-        drawn = [_one(charset.characters, random_bytes) for charset in self.charsets for _ in range(charset.minimum)]
-        drawn += [_one(every, random_bytes) for _ in range(self.length - len(drawn))]
-        return "".join(drawn.pop(_below(len(drawn), random_bytes)) for _ in range(self.length))
+        """Generate a password: the minimum from each character set, the rest from their union, shuffled."""
+        alphabet = "".join(dict.fromkeys("".join(charset.characters for charset in self.charsets)))
+        drawn = [_choose(charset.characters, random_bytes) for charset in self.charsets for _ in range(charset.minimum)]
+        drawn += [_choose(alphabet, random_bytes) for _ in range(self.length - len(drawn))]
+        return "".join(drawn.pop(_random_below(len(drawn), random_bytes)) for _ in range(self.length))
 
 
 def read(text: str) -> PasswordPolicy:
-    """The policy that a text is. Raises InvalidArgument with the line and column of what is wrong."""
+    """Parse a password policy. Raises InvalidArgument with the line and column of the error."""
     try:
         return _policy(parse(text))
     except Misplaced as misplaced:
@@ -71,9 +71,9 @@ def _policy(body: Body) -> PasswordPolicy:
     if not length:
         refuse(0, "the length is missing")
     if not charsets:
-        refuse(0, 'there is no rule "charset": say which characters there are')
+        refuse(0, 'the policy needs at least one rule "charset"')
     if sum(charset.minimum for charset in charsets) > length:
-        refuse(0, "the rules ask for more characters than a password has")
+        refuse(0, "the min-chars of the rules add up to more than the length")
     return PasswordPolicy(length, tuple(charsets))
 
 
@@ -87,7 +87,7 @@ def _charset(body: Body, at: int) -> Charset:
         else:
             refuse(item.at, 'expected charset = "..." or min-chars = a number')
     if not characters.isprintable() or not characters:
-        refuse(at, "a charset holds printable characters, one at least")
+        refuse(at, "charset must contain at least one character, and only printable ones")
     return Charset(characters, minimum)
 
 
@@ -98,12 +98,12 @@ def _integer(item: Item, lowest: int, highest: int) -> int:
     return value
 
 
-def _one(values: Sequence[T], random_bytes: Callable[[int], bytes]) -> T:
-    return values[_below(len(values), random_bytes)]
+def _choose(values: Sequence[T], random_bytes: Callable[[int], bytes]) -> T:
+    return values[_random_below(len(values), random_bytes)]
 
 
-def _below(bound: int, random_bytes: Callable[[int], bytes]) -> int:
-    """A random number below a bound, each as likely as the others."""
+def _random_below(bound: int, random_bytes: Callable[[int], bytes]) -> int:
+    """Return a uniformly distributed random integer below `bound`."""
     limit = 2**32 - 2**32 % bound
     while (drawn := int.from_bytes(random_bytes(4))) >= limit:
         pass
@@ -113,38 +113,37 @@ def _below(bound: int, random_bytes: Callable[[int], bytes]) -> int:
 async def password_by(
     txn: Transaction, scope: Scope, random_bytes: Callable[[int], bytes], name: str, *, without: str = ""
 ) -> str:
-    """See MakePassword."""
+    """Generate a password from a stored password policy. Implements MakePassword."""
     text = policy_text("", await txn.view(scope.shared(_FOLDER)).get(policy_name(name)))
     if text is None:
-        raise FailedPrecondition(
-            "there is no password policy of the name that is configured: see sys/policies/password"
-        )
+        raise FailedPrecondition("the configured password policy does not exist: see sys/policies/password")
     policy = read(text)
     if any(set(without).intersection(charset.characters) for charset in policy.charsets):
         raise FailedPrecondition(
-            f"passwords for this cannot hold {' '.join(without)}: take that out of the password policy"
+            f"these passwords cannot contain {' '.join(without)}: remove those characters from the password policy"
         )
     return policy.make(random_bytes)
 
 
 class PasswordPolicies:
-    """`sys/policies/password`."""
+    """Serves `sys/policies/password`."""
 
     type = "password-policy"
-    help = "What passwords are made of."
+    help = "Password policies, which define how passwords are generated."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
-        listing = OperationSpec(_list, "List them.")
-        text = Text("Its text, HCL or JSON, or that in base64.", bytes_max=2 * TEXT_BYTES_MAX, required=True)
-        name = {"name": "Its name."}
+        listing = OperationSpec(_list, "List the password policies.")
+        text = Text(
+            "Policy document in HCL or JSON, optionally base64-encoded.", bytes_max=2 * TEXT_BYTES_MAX, required=True
+        )
+        name = {"name": "Name of the password policy."}
         return (
             PathSpec("", {Operation.READ: listing, Operation.LIST: listing}, "The names of the password policies."),
             PathSpec(
                 "{name}",
                 {
                     Operation.READ: OperationSpec(_read, "Read a password policy."),
-                    Operation.UPDATE: OperationSpec(_write, "Write a password policy.", {"policy": text}),
+                    Operation.UPDATE: OperationSpec(_write, "Create or update a password policy.", {"policy": text}),
                     Operation.DELETE: OperationSpec(_delete, "Delete a password policy."),
                 },
                 "A password policy.",
@@ -152,15 +151,15 @@ class PasswordPolicies:
             ),
             PathSpec(
                 "{name}/generate",
-                {Operation.READ: OperationSpec(_generate, "Make a password. It is not kept.")},
-                "A password by a policy.",
+                {Operation.READ: OperationSpec(_generate, "Generate a password. It is not stored.")},
+                "Generates a password from a password policy.",
                 captures=name,
             ),
         )
 
 
 def password_mounts() -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
+    """Return the system mounts to add to the router."""
     return [SystemMount("sys/policies/password/", PasswordPolicies(), lambda scope: scope.shared(_FOLDER))]
 
 
@@ -169,13 +168,13 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
-    return Response(data={"policy": await _text(ctx, view)})
+    return Response(data={"policy": await _load_text(ctx, view)})
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     text = plain(ctx.data["policy"])
     if len(text.encode()) > TEXT_BYTES_MAX:
-        raise InvalidArgument(f"a password policy has at most {TEXT_BYTES_MAX} bytes", field="policy")
+        raise InvalidArgument(f"a password policy must be at most {TEXT_BYTES_MAX} bytes", field="policy")
     read(text)
     view.put(policy_name(ctx.fields["name"]), encode_policy(text))
     return Response()
@@ -189,11 +188,11 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
-    return Response(data={"password": read(await _text(ctx, view)).make(ctx.random_bytes)})
+    return Response(data={"password": read(await _load_text(ctx, view)).make(ctx.random_bytes)})
 
 
-async def _text(ctx: HandlerContext, view: StorageView) -> str:
+async def _load_text(ctx: HandlerContext, view: StorageView) -> str:
     name = policy_name(ctx.fields["name"])
     if (text := policy_text("", await view.get(name))) is None:
-        raise NotFound("there is no password policy of this name: see sys/policies/password")
+        raise NotFound("no such password policy: see sys/policies/password")
     return text

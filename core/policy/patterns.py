@@ -1,8 +1,8 @@
-"""Path patterns: how specific each is, and the trie that finds those which match a path. Pure.
+"""Policy path patterns: their priority, and a trie that finds the patterns matching a path.
 
-Of several patterns that match, the one with the greatest `priority` decides; the order is Vault's ("Policies", priority
-matching): the later the first wildcard, the better; then without a `*` at the end; then with fewer `+`; then the
-longer; then the greater in the order of its characters.
+The matching pattern with the highest `priority` applies. The order is Vault's ("Policies", priority matching): a later
+first wildcard wins; then no trailing `*`; then fewer `+` segments; then the longer pattern; then the lexicographically
+greater one.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _NO_WILDCARD = 1 << 30
 
 
 def priority(pattern: str) -> Priority:
-    """Sorts patterns by how specific they are, the most specific last."""
+    """Return a sort key that orders patterns from least to most specific."""
     segments = pattern.split("/")
     star = pattern.endswith("*")
     first, at = _NO_WILDCARD, 0
@@ -33,15 +33,15 @@ def priority(pattern: str) -> Priority:
 
 
 def overlaps(pattern: str, prefix: str) -> bool:
-    """Whether a pattern can match a path that is below a prefix, or the prefix itself with or without its last "/"."""
-    segments, wanted = pattern.split("/"), prefix.removesuffix("/").split("/")
-    for at, segment in enumerate(wanted):
+    """Return whether a pattern can match a path below a prefix, or the prefix itself with or without its final "/"."""
+    segments, prefix_segments = pattern.split("/"), prefix.removesuffix("/").split("/")
+    for at, segment in enumerate(prefix_segments):
         if at >= len(segments):
             return False
-        mine = segments[at]
-        if at == len(segments) - 1 and mine.endswith("*"):
-            return segment.startswith(mine[:-1])
-        if mine not in ("+", segment):
+        pattern_segment = segments[at]
+        if at == len(segments) - 1 and pattern_segment.endswith("*"):
+            return segment.startswith(pattern_segment[:-1])
+        if pattern_segment not in ("+", segment):
             return False
     return True
 
@@ -53,13 +53,16 @@ class _Node(Generic[T]):
         self.children: dict[str, _Node[T]] = {}
         self.any_segment: _Node[T] | None = None
         self.exact: tuple[str, T] | None = None  # a pattern that ends here
-        self.prefixes: dict[int, dict[str, tuple[str, T]]] = {}  # by length: begin the segment below and end in "*"
-        self.some = False  # whether a pattern matches only some of the paths that end directly below
+        self.prefixes: dict[int, dict[str, tuple[str, T]]] = {}  # patterns ending in "*", by prefix length
+        self.some = False  # a pattern matches only some of the direct children
 
 
 class Trie(Generic[T]):
-    """Values by pattern. Finding costs what the path's own length and the matches cost, however many patterns there
-    are, but for the ways that `+` opens beside literal segments."""
+    """Maps patterns to values.
+
+    The cost of a lookup depends on the path's length, the matches and the branches that `+` adds, not on the number of
+    patterns.
+    """
 
     def __init__(self) -> None:
         self._root: _Node[T] = _Node()
@@ -75,44 +78,44 @@ class Trie(Generic[T]):
         node = self._root
         *above, last = pattern.split("/")
         for segment in above:
-            node = _below(node, segment)
+            node = _child(node, segment)
         node.some = node.some or last not in ("*", "+")
         if last.endswith("*"):
             node.prefixes.setdefault(len(last) - 1, {})[last[:-1]] = (pattern, value)
         else:
-            _below(node, last).exact = (pattern, value)
+            _child(node, last).exact = (pattern, value)
 
     def exact(self, path: str) -> tuple[str, T] | None:
-        """The pattern without wildcards that is the path."""
+        """Return the wildcard-free pattern that equals the path, with its value."""
         return self._exact.get(path)
 
     def same_beside(self, path: str) -> bool:
-        """Whether the same patterns match every path that differs from this one in its last segment alone."""
+        """Return whether all siblings of a path match the same patterns as the path."""
         folder = path.rpartition("/")[0]
         if folder in self._folders:
             return False
         nodes = [self._root]
         for segment in folder.split("/") if folder else ():
-            nodes = list(_next(nodes, segment))
+            nodes = list(_step(nodes, segment))
         return not any(node.some for node in nodes)
 
     def matches(self, path: str) -> list[tuple[str, T]]:
-        """Every pattern with a wildcard that matches the path, in no order."""
-        found: list[tuple[str, T]] = []
+        """Return all wildcard patterns that match the path, in no particular order."""
+        hits: list[tuple[str, T]] = []
         nodes = [self._root]
         for segment in path.split("/"):
             for node in nodes:
                 for length, prefixes in node.prefixes.items():
                     if (hit := prefixes.get(segment[:length])) is not None and len(segment) >= length:
-                        found.append(hit)
-            nodes = list(_next(nodes, segment))
+                        hits.append(hit)
+            nodes = list(_step(nodes, segment))
             if not nodes:
-                return found
-        found += [node.exact for node in nodes if node.exact is not None]
-        return found
+                return hits
+        hits += [node.exact for node in nodes if node.exact is not None]
+        return hits
 
 
-def _below(node: _Node[T], segment: str) -> _Node[T]:
+def _child(node: _Node[T], segment: str) -> _Node[T]:
     if segment != "+":
         return node.children.setdefault(segment, _Node())
     if node.any_segment is None:
@@ -120,7 +123,7 @@ def _below(node: _Node[T], segment: str) -> _Node[T]:
     return node.any_segment
 
 
-def _next(nodes: Sequence[_Node[T]], segment: str) -> Iterator[_Node[T]]:
+def _step(nodes: Sequence[_Node[T]], segment: str) -> Iterator[_Node[T]]:
     for node in nodes:
         child = node.children.get(segment)
         if child is not None:

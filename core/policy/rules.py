@@ -1,7 +1,7 @@
-"""Policies as they are written: a text in, its rules out. Pure. The meanings are Vault's (documentation, "Policies").
+"""Parses policy documents into rules, with Vault's semantics (see "Policies" in its documentation).
 
-A rule gives capabilities on a path pattern: `*` at the end stands for anything, a segment `+` for one segment; and it
-may bound the parameters of requests and the lives of wrapping tokens.
+A rule grants capabilities on a path pattern, in which a trailing `*` matches anything and a `+` segment matches one
+segment. It may also constrain request parameters and wrapping TTLs.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
 
 RULES_MAX = 10_000
-"""How many rules a policy may hold."""
+"""The maximum number of rules in a policy."""
 
 
 class Capability(enum.StrEnum):
-    """What a rule gives. DENY takes everything away, whatever else gives it."""
+    """A permission that a rule grants. DENY overrides all others."""
 
     CREATE = "create"
     READ = "read"
@@ -38,7 +38,7 @@ class Capability(enum.StrEnum):
 
 
 Allowed = Mapping[str, tuple[Any, ...]]
-"""Values that a parameter may (or may not) have, by its name in lower case; none stands for every value."""
+"""The allowed (or denied) values of each parameter, by lowercase name. An empty tuple matches every value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +46,11 @@ class Rule:
     """One `path` block.
 
     pattern: as written, without a leading slash.
-    template: what it is when it holds `{{...}}`. `allowed` is None when the rule has none.
-    min_wrapping_s, max_wrapping_s: 0 when there is no bound.
-    line: in the policy's text, from 1. conditions: what it wants beside the capability; None for nothing.
+    allowed: None if the rule has no `allowed_parameters`.
+    min_wrapping_s, max_wrapping_s: 0 for no limit.
+    line: the line in the policy document, from 1.
+    template: the parsed pattern, if it contains `{{...}}`.
+    conditions: the network, time, MFA and approval conditions, or None.
     """
 
     pattern: str = field(repr=False)
@@ -64,7 +66,7 @@ class Rule:
 
 
 def read(text: str) -> tuple[Rule, ...]:
-    """The rules of a policy in HCL or JSON, in the order of the text. Raises InvalidArgument with line and column."""
+    """Parse an HCL or JSON policy into rules, in document order. Raises InvalidArgument with the line and column."""
     try:
         return tuple(_rules(text))
     except Misplaced as error:
@@ -75,7 +77,7 @@ def _rules(text: str) -> list[Rule]:
     rules: list[Rule] = []
     lines = Lines(text)
     for item in parse(text).items:
-        if item.key == "name":  # as Vault: accepted, and means nothing
+        if item.key == "name":  # ignored, as in Vault
             continue
         if item.key != "path":
             refuse(item.at, 'a policy consists of blocks: path "..." { ... }')
@@ -87,10 +89,10 @@ def _rules(text: str) -> list[Rule]:
 
 
 def _paths(item: Item) -> list[tuple[str, int, Body]]:
-    """`path "x" {...}`, or JSON's `"path": {"x": {...}, ...}` and `"path": [{"x": {...}}, ...]`."""
+    """Parse `path "x" {...}`, or the JSON forms `"path": {"x": {...}, ...}` and `"path": [{"x": {...}}, ...]`."""
     if item.labels:
         if len(item.labels) > 1:
-            refuse(item.at, 'a rule has one path: path "..." { ... }')
+            refuse(item.at, 'a rule must have exactly one path: path "..." { ... }')
         return [(item.labels[0], item.at, _body(item.value))]
     values = item.value.value if isinstance(item.value.value, list) else [item.value]
     return [(inner.key, inner.at, _body(inner.value)) for value in values for inner in _body(value).items]
@@ -105,15 +107,15 @@ def _body(value: Value) -> Body:
 def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
     members: dict[str, Value] = {}
     for item in body.items:
-        if item.labels or item.key not in _MEMBERS:
-            refuse(item.at, f"a rule has no such member; it has {', '.join(sorted(_MEMBERS))}")
+        if item.labels or item.key not in _RULE_KEYS:
+            refuse(item.at, f"unknown key in a rule; the valid keys are {', '.join(sorted(_RULE_KEYS))}")
         if item.key in members:
             refuse(item.at, f"{item.key} is set twice in this rule")
         members[item.key] = item.value
     if "policy" in members and "capabilities" in members:
-        refuse(members["policy"].at, 'a rule has capabilities or the older "policy", not both')
+        refuse(members["policy"].at, 'a rule can have capabilities or the legacy "policy" key, but not both')
     pattern, template = _pattern(pattern, at)
-    capabilities = _older(members["policy"]) if "policy" in members else _capabilities(members, at)
+    capabilities = _legacy_capabilities(members["policy"]) if "policy" in members else _capabilities(members, at)
     rule = Rule(
         pattern=pattern,
         template=template,
@@ -135,7 +137,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
 
 _DURATION = Duration("A wrapping TTL.")
 
-_MEMBERS = frozenset(
+_RULE_KEYS = frozenset(
     (
         "capabilities",
         "policy",
@@ -149,7 +151,7 @@ _MEMBERS = frozenset(
 )
 
 
-_OLDER = {
+_LEGACY_POLICIES = {
     "deny": (Capability.DENY,),
     "read": (Capability.READ, Capability.LIST),
     "write": (Capability.CREATE, Capability.READ, Capability.UPDATE, Capability.DELETE, Capability.LIST),
@@ -162,20 +164,20 @@ _OLDER = {
         Capability.SUDO,
     ),
 }
-"""What the older `policy = "..."` of a rule gives (ParseACLPolicy in vault/policy.go)."""
+"""The capabilities that the legacy `policy = "..."` key grants (ParseACLPolicy in vault/policy.go)."""
 
 
-def _older(value: Value) -> frozenset[Capability]:
-    found = _OLDER.get(_text(value))
-    if found is None:
-        refuse(value.at, f"there is no such policy; there are {', '.join(_OLDER)}")
-    return frozenset(found)
+def _legacy_capabilities(value: Value) -> frozenset[Capability]:
+    capabilities = _LEGACY_POLICIES.get(_text(value))
+    if capabilities is None:
+        refuse(value.at, f'invalid value for "policy"; the valid values are {", ".join(_LEGACY_POLICIES)}')
+    return frozenset(capabilities)
 
 
 def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
     pattern = pattern.removeprefix("/")
     if not pattern:
-        refuse(at, 'a rule names a path, such as "secret/data/myapp/*"')
+        refuse(at, 'a rule needs a path, such as "secret/data/myapp/*"')
     if len(pattern.encode(errors="surrogatepass")) > PATH_BYTES_MAX:
         refuse(at, f"the path is over {PATH_BYTES_MAX} bytes long")
     try:
@@ -184,7 +186,7 @@ def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
         refuse(at, str(error))
     shape = pattern if template is None else template.shape
     if "*" in shape[:-1]:
-        refuse(at, 'the path has a "*" that is not its last character: "+" stands for one whole segment')
+        refuse(at, '"*" is allowed only as the last character of the path: use "+" to match one whole segment')
     if shape.endswith("+*"):
         refuse(at, 'the path ends in "+*": end it in "+" or "+/*"')
     return pattern, template
@@ -193,15 +195,15 @@ def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
 def _capabilities(members: Mapping[str, Value], at: int) -> frozenset[Capability]:
     value = members.get("capabilities")
     if value is None:
-        refuse(at, 'the rule gives nothing: add capabilities = ["read"], for example')
-    found: set[Capability] = set()
+        refuse(at, 'the rule grants nothing: add capabilities = ["read"], for example')
+    capabilities: set[Capability] = set()
     for item in _list(value, "capabilities"):
         try:
-            found.add(Capability(_text(item)))
+            capabilities.add(Capability(_text(item)))
         except ValueError:
-            refuse(item.at, f"there is no such capability; there are {', '.join(Capability)}")
-    # deny is stronger than whatever stands beside it
-    return frozenset((Capability.DENY,)) if Capability.DENY in found else frozenset(found)
+            refuse(item.at, f"no such capability; the valid capabilities are {', '.join(Capability)}")
+    # deny overrides all other capabilities
+    return frozenset((Capability.DENY,)) if Capability.DENY in capabilities else frozenset(capabilities)
 
 
 def _parameters(value: Value) -> Allowed:
@@ -211,8 +213,8 @@ def _parameters(value: Value) -> Allowed:
             refuse(item.at, "expected a parameter and the list of its values")
         name = item.key.lower()
         if name in parameters:
-            refuse(item.at, "this parameter is named twice")
-        parameters[name] = tuple(_plain(one) for one in _list(item.value, "a parameter's values"))
+            refuse(item.at, "this parameter is listed twice")
+        parameters[name] = tuple(_plain(element) for element in _list(item.value, "a parameter's values"))
     return parameters
 
 
@@ -236,7 +238,7 @@ def _list(value: Value | None, what: str) -> list[Value]:
 
 def _text(value: Value) -> str:
     if not isinstance(value.value, str):
-        refuse(value.at, "expected a string between quotes")
+        refuse(value.at, "expected a quoted string")
     return value.value
 
 

@@ -1,7 +1,7 @@
-"""The stored policies: one record each, in the part of their namespace, read in the transaction of every request.
+"""Stores policies, one record each per namespace, and caches their parsed and compiled forms.
 
-Parsed rules and compiled sets of them are kept while their records stay the same; the records are always read, so that
-a write has the policies that allowed it among its preconditions: a policy cannot be taken away under a write in flight.
+The caches are valid while the records are unchanged. The records remain dependencies of every request's transaction, so
+changing a policy conflicts with writes in flight that it authorized.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
-_KEPT_MAX = 512
-"""How many policies, compiled sets of them, and sets filled for one subject are kept, each."""
+_CACHE_SIZE = 512
+"""The size of each LRU cache: parsed policies, compiled sets, and sets rendered for a subject."""
 
 _TEXT_IN_LOOP_MAX = 16 * 1024
-"""Texts up to so many characters are parsed where they are met: that takes single milliseconds."""
+"""Documents of up to this many characters are parsed on the event loop, in a few milliseconds."""
 
 _RULES_IN_LOOP_MAX = 512
-"""Sets up to so many rules are compiled where they are met."""
+"""Sets of up to this many rules are compiled on the event loop."""
 
 _SEGMENTS_IN_LOOP_MAX = 4096
-"""Questions that look at up to so many segments of patterns are answered where they are asked: in some milliseconds."""
+"""Evaluations of up to this many pattern segments run on the event loop, in a few milliseconds."""
 
 K = TypeVar("K")
 
@@ -123,7 +123,7 @@ class _Stored(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Loaded(NamedTuple):
-    """One policy as parsed. serial: another for every other record, so that it names the rules."""
+    """A parsed policy. serial: unique for each version of the record, for use in cache keys."""
 
     record: bytes | None
     rules: Sequence[Rule]
@@ -131,10 +131,11 @@ class _Loaded(NamedTuple):
 
 
 class StoredPolicies:
-    """See the module. Implements Policy.
+    """Implements Policy with the stored policies.
 
-    What takes long, parsing a long text, compiling many rules and looking through many with a `+`, is done in a thread,
-    one at a time, so that no policy holds up the requests of others."""
+    Slow work (parsing a long document, compiling many rules, matching many `+` patterns) runs in a thread, one job at a
+    time, so that no policy delays other clients' requests.
+    """
 
     def __init__(self) -> None:
         self._rules: OrderedDict[tuple[str, str], _Loaded] = OrderedDict()
@@ -143,99 +144,102 @@ class StoredPolicies:
         self._serials = itertools.count()
         self._in_thread = asyncio.Semaphore(1)
 
-    async def decide(self, txn: Transaction, known: Known, asked: AccessRequest) -> Decision:
-        """See Policy."""
+    async def decide(self, txn: Transaction, known: Known, access: AccessRequest) -> Decision:
+        """Evaluate the token's policies for a request."""
         if ROOT_POLICY in known.entry.policies:
             return Decision(Reason.ALLOWED, deciding=_ROOT, same_beside=True)
         subject = None if known.identity is None else known.identity.subject
-        shared = known.scope.uuid, known.entry.policies, known.identity  # by all tokens of one role
+        shared = known.scope.uuid, known.entry.policies, known.identity  # shared by all tokens of one role
         acl = await txn.cached(shared, lambda part: self.acl(part, known.scope, known.policies, subject))
         if acl.weight <= _SEGMENTS_IN_LOOP_MAX:
-            return acl.decide(asked)
-        return await self.ask(acl, acl.decide, asked)
+            return acl.decide(access)
+        return await self.ask(acl, acl.decide, access)
 
-    async def ask(self, acl: Acl, question: Callable[..., T], *arguments: Any, times: int = 1) -> T:
-        """The answer to a question about compiled rules, which looks at so many paths."""
+    async def ask(self, acl: Acl, query: Callable[..., T], *arguments: Any, times: int = 1) -> T:
+        """Run a query on compiled rules, in a thread if it is expensive.
+
+        times: the number of paths that it evaluates.
+        """
         async with self._thread_for(acl.weight * times, _SEGMENTS_IN_LOOP_MAX) as run:
-            answer: T = await run(question, *arguments)
-            return answer
+            result: T = await run(query, *arguments)
+            return result
 
     async def acl(self, txn: Transaction, scope: Scope, names: Sequence[str], subject: Subject | None = None) -> Acl:
-        """The compiled rules of some policies of a namespace, as they are for a subject. Names of which no policy is
-        stored give nothing."""
-        view, sets, kept = txn.view(policy_prefix(scope)), self._sets, self._filled
+        """Return the compiled rules of the named policies, rendered for a subject. Missing policies grant nothing."""
+        view, sets, cache = txn.view(policy_prefix(scope)), self._sets, self._filled
         loaded = {name: await self._load(view, scope, name) for name in dict.fromkeys(names)}
         key = tuple((name, policy.serial) for name, policy in loaded.items())
-        acl = _kept(sets, key)
+        acl = _cache_get(sets, key)
         if acl is None:
             rules = {name: policy.rules for name, policy in loaded.items()}
             async with self._thread_for(sum(map(len, rules.values())), _RULES_IN_LOOP_MAX) as run:
-                acl = _kept(sets, key) or _keep(sets, key, await run(Acl, rules))
+                acl = _cache_get(sets, key) or _cache_put(sets, key, await run(Acl, rules))
         filled = acl.fill(subject)
         if not any(filled):
             return acl
-        return _kept(kept, (key, filled)) or _keep(kept, (key, filled), acl.filled(filled))
+        return _cache_get(cache, (key, filled)) or _cache_put(cache, (key, filled), acl.filled(filled))
 
     async def parse(self, text: str) -> Sequence[Rule]:
-        """The rules of a text. Raises InvalidArgument, with line and column."""
+        """Parse a policy document. Raises InvalidArgument with the line and column."""
         async with self._thread_for(len(text), _TEXT_IN_LOOP_MAX) as run:
             rules: Sequence[Rule] = await run(read, text)
             return rules
 
     async def _load(self, view: StorageView, scope: Scope, name: str) -> _Loaded:
-        kept, record, place = self._rules, await view.get(name), (scope.uuid, name)
-        known = self._known(place, record)
+        cache, record, cache_key = self._rules, await view.get(name), (scope.uuid, name)
+        known = self._cached_policy(cache_key, record)
         if known is not None:
             return known
         text = policy_text(name, record) or ""
         async with self._thread_for(len(text), _TEXT_IN_LOOP_MAX) as run:
-            if (known := self._known(place, record)) is not None:
+            if (known := self._cached_policy(cache_key, record)) is not None:
                 return known
             try:
                 rules = await run(read, text)
             except InvalidArgument:
-                raise Corruption("a stored policy does not parse: restore this node from its peers") from None
-        return _keep(kept, place, _Loaded(record, rules, next(self._serials)))
+                raise Corruption("a stored policy cannot be parsed: restore this node from its peers") from None
+        return _cache_put(cache, cache_key, _Loaded(record, rules, next(self._serials)))
 
-    def _known(self, place: tuple[str, str], record: bytes | None) -> _Loaded | None:
-        known = _kept(self._rules, place)
+    def _cached_policy(self, cache_key: tuple[str, str], record: bytes | None) -> _Loaded | None:
+        known = _cache_get(self._rules, cache_key)
         return known if known is not None and known.record == record else None
 
     @asynccontextmanager
     async def _thread_for(self, size: int, in_loop_max: int) -> AsyncIterator[Callable[..., Awaitable[Any]]]:
-        """What runs a function: here when its input is small, else in a thread, when no other is at it."""
+        """Yield a runner that calls a function inline if its input is small, and otherwise in a thread,
+        one at a time."""
         if size <= in_loop_max:
-            yield _here
+            yield _run_inline
         else:
             async with self._in_thread:
                 yield asyncio.to_thread
 
     def forget(self) -> None:
-        """See Policy. What a thread is at goes with what it was begun for."""
+        """Replace the caches. A running thread's result goes into the old ones and is dropped with them."""
         self._rules, self._sets, self._filled = OrderedDict(), OrderedDict(), OrderedDict()
 
 
-async def _here(function: Callable[..., T], *arguments: Any) -> T:
+async def _run_inline(function: Callable[..., T], *arguments: Any) -> T:
     return function(*arguments)
 
 
-def _kept(cache: OrderedDict[K, T], key: K) -> T | None:
-    found = cache.get(key)
-    if found is not None:
+def _cache_get(cache: OrderedDict[K, T], key: K) -> T | None:
+    value = cache.get(key)
+    if value is not None:
         cache.move_to_end(key)
-    return found
+    return value
 
 
-def _keep(cache: OrderedDict[K, T], key: K, value: T) -> T:
+def _cache_put(cache: OrderedDict[K, T], key: K, value: T) -> T:
     cache[key] = value
     cache.move_to_end(key)
-    if len(cache) > _KEPT_MAX:
+    if len(cache) > _CACHE_SIZE:
         cache.popitem(last=False)
     return value
 
 
 def policy_text(name: str, record: bytes | None) -> str | None:
-    """The text of a policy by its record; None when there is none. Raises Corruption."""
+    """Return the document in a policy record, or the built-in one, or None. Raises Corruption."""
     if name == WRAPPING_POLICY:
         return WRAPPING_TEXT
     if record is None:
@@ -245,20 +249,22 @@ def policy_text(name: str, record: bytes | None) -> str | None:
 
 
 def encode_policy(text: str) -> bytes:
-    """The record of a policy, whose text has been parsed."""
+    """Return the stored record for a validated policy document."""
     return msgspec.msgpack.encode(_Stored(format=FORMAT, text=text))
 
 
 def policy_name(name: str) -> str:
-    """A policy's name, checked. Raises InvalidArgument.
+    """Validate and return a policy name. Raises InvalidArgument.
 
-    One that is not in lower case is refused and not corrected, unless its path is `caseless`: the caller's own policies
-    decide on that, and a rule about `sys/policies/acl/admin` must not be passed by with `sys/policies/acl/Admin`."""
+    A name that is not lowercase is rejected, not converted, unless its path is `caseless`. Otherwise
+    `sys/policies/acl/Admin` would bypass a rule on `sys/policies/acl/admin`.
+    """
     if name != name.strip().lower():
-        raise InvalidArgument("a policy's name is in lower case, without spaces around it", field="name")
+        raise InvalidArgument("a policy name must be lowercase, without leading or trailing spaces", field="name")
     if not names_policy(name):
         raise InvalidArgument(
-            f'a policy\'s name is 1 to {POLICY_NAME_BYTES_MAX} bytes of printable characters without "/"', field="name"
+            f'a policy name must be 1 to {POLICY_NAME_BYTES_MAX} bytes of printable characters without "/"',
+            field="name",
         )
     return name
 

@@ -1,16 +1,16 @@
-"""Templates in the paths of policies: `{{identity.entity.id}}` stands for a fact about who asks. Pure.
+"""Templated policy paths, in which a directive such as `{{identity.entity.id}}` is replaced by an attribute of the
+caller.
 
     {{identity.entity.id}}  {{identity.entity.name}}  {{identity.entity.metadata.KEY}}
     {{identity.entity.aliases.ACCESSOR.id}}  .name  .metadata.KEY  .custom_metadata.KEY
     {{identity.groups.ids.ID.name}}  .metadata.KEY      {{identity.groups.names.NAME.id}}  .metadata.KEY
 
-A KEY goes to the end and may hold dots; an ACCESSOR, ID or NAME ends at the first dot. A template is parsed once, with
-its policy, and filled for each entity. One that cannot be filled makes its rule match nothing (as Vault's): there is no
-such fact, the entity is no member of the group, or the value may not stand in a pattern.
+A KEY extends to the end and may contain dots; an ACCESSOR, ID or NAME ends at the first dot. A template is parsed with
+its policy and rendered per entity. As in Vault, a rule whose template cannot be rendered matches nothing: the attribute
+is missing, the entity is not in the group, or the value is unsafe.
 
-A value may not stand in a pattern when it is empty, is `+`, or holds `*`, `/` or a control character. Then it is part
-of exactly one segment and adds no wildcard: a segment becomes `+` only by a value that is `+` (the values beside it
-are not empty), and nothing but the pattern as it is written can put `*` at its end or a `/` anywhere.
+A value is unsafe if it is empty, is `+`, or contains `*`, `/` or a control character. A safe value therefore stays
+within one segment and cannot add a wildcard.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 
 from holdfast.core.request import PATH_BYTES_MAX
 
-_UNFIT = re.compile(r"[*/\x00-\x1f\x7f-\x9f]")
+_UNSAFE = re.compile(r"[*/\x00-\x1f\x7f-\x9f]")
 
 _DIRECTIVE = re.compile(
     r"""identity\.(?:
@@ -36,12 +36,12 @@ _DIRECTIVE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Directive:
-    """One `{{...}}`.
+    """One `{{...}}` directive.
 
     kind: "entity", "aliases", "ids" or "names".
-    of: the accessor, or the group.
+    of: the mount accessor or the group.
     member: "id", "name", "metadata" or "custom_metadata".
-    key: of the metadata.
+    key: the metadata key.
     """
 
     kind: str
@@ -51,19 +51,21 @@ class Directive:
 
     @classmethod
     def parse(cls, text: str) -> Directive | None:
-        """None when it is none."""
-        found = _DIRECTIVE.fullmatch(text.strip())
-        if found is None:
+        """Parse a directive, or return None if it is invalid."""
+        matched = _DIRECTIVE.fullmatch(text.strip())
+        if matched is None:
             return None
-        kind = found["kind"] or found["aliases"] or found["groups"]
-        member = found["own"] or found["of_alias"] or found["of_group"]
-        key = found["own_key"] or found["alias_key"] or found["group_key"] or ""
-        return cls(kind, found["accessor"] or found["group"] or "", member.partition(".")[0] if key else member, key)
+        kind = matched["kind"] or matched["aliases"] or matched["groups"]
+        member = matched["own"] or matched["of_alias"] or matched["of_group"]
+        key = matched["own_key"] or matched["alias_key"] or matched["group_key"] or ""
+        return cls(
+            kind, matched["accessor"] or matched["group"] or "", member.partition(".")[0] if key else member, key
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class AliasFacts:
-    """What a template may say of an entity's alias."""
+    """The attributes of an entity alias that templates can use."""
 
     id: str
     name: str = field(repr=False)
@@ -73,7 +75,7 @@ class AliasFacts:
 
 @dataclass(frozen=True, slots=True)
 class GroupFacts:
-    """What a template may say of a group."""
+    """The attributes of a group that templates can use."""
 
     id: str
     name: str = field(repr=False)
@@ -82,7 +84,7 @@ class GroupFacts:
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """What a template may say of who asks. aliases: by mount accessor. groups: all of them, nested ones as well."""
+    """The caller's attributes that templates can use. aliases: by mount accessor. groups: including inherited ones."""
 
     id: str
     name: str = field(repr=False)
@@ -93,10 +95,13 @@ class Subject:
 
 @dataclass(frozen=True, eq=False)
 class EntityPolicies:
-    """entity_id: of the entity itself, also where the token names one that was merged into it. sources: for every
-    policy that comes of the entity, what gives it: "entity", or "group " and a group's name.
+    """The policies that an entity has, directly and through groups.
 
-    Two are never equal: what is worked out for one is kept under it, until something that it came from changes."""
+    entity_id: the current ID, even if the token names an entity that was merged into this one.
+    sources: the origins of each policy: "entity", or "group " followed by the group's name.
+
+    Instances compare by identity, so they can be cache keys until a record that they depend on changes.
+    """
 
     entity_id: str
     subject: Subject = field(repr=False)
@@ -104,23 +109,23 @@ class EntityPolicies:
 
     @property
     def policies(self) -> tuple[str, ...]:
-        """The names of the policies, in order."""
+        """The sorted policy names."""
         return tuple(sorted(self.sources))
 
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A pattern with templates. parts: texts, and between them the directives."""
+    """A templated pattern. parts: literal strings and directives, in order."""
 
     parts: tuple[str | Directive, ...] = field(repr=False)
 
     @property
     def shape(self) -> str:
-        """The pattern with a letter for each directive: it has the wildcards that every filled pattern has."""
+        """The pattern with a letter in place of each directive. It has the same wildcards as every rendering."""
         return "".join(part if isinstance(part, str) else "x" for part in self.parts)
 
     def fill(self, subject: Subject | None) -> str | None:
-        """The pattern for who asks; None when it cannot be filled. No subject: a token without an entity."""
+        """Render the pattern for a subject. Return None if that is impossible or the token has no entity."""
         if subject is None:
             return None
         texts: list[str] = []
@@ -134,7 +139,7 @@ class Template:
 
 
 def parse(pattern: str) -> Template | None:
-    """The template in a pattern; None when it has none. Raises ValueError that says what is wrong, without the text."""
+    """Parse the template in a pattern, or return None if it has none. Raises ValueError without quoting the pattern."""
     first, *rest = pattern.split("{{")
     if "}}" in first:
         raise ValueError('the path has "}}" without "{{" before it')
@@ -144,37 +149,37 @@ def parse(pattern: str) -> Template | None:
     for text in rest:
         inside, closed, after = text.partition("}}")
         if not closed:
-            raise ValueError('the path has "{{" without "}}" behind it')
+            raise ValueError('the path has "{{" without "}}" after it')
         if "}}" in after:
             raise ValueError('the path has "}}" without "{{" before it')
         directive = Directive.parse(inside)
         if directive is None:
-            raise ValueError("there is no such template: it begins with identity.entity or identity.groups")
+            raise ValueError("no such template: a directive must begin with identity.entity or identity.groups")
         parts += [directive, after]
     return Template(tuple(part for part in parts if part != ""))
 
 
-def _value(asked: Directive, subject: Subject) -> str | None:
-    value = _fact(asked, subject)
-    return None if not value or value == "+" or _UNFIT.search(value) else value
+def _value(directive: Directive, subject: Subject) -> str | None:
+    value = _attribute(directive, subject)
+    return None if not value or value == "+" or _UNSAFE.search(value) else value
 
 
-def _fact(asked: Directive, subject: Subject) -> str | None:
+def _attribute(directive: Directive, subject: Subject) -> str | None:
     of: Subject | AliasFacts | GroupFacts | None = subject
-    if asked.kind == "aliases":
-        of = subject.aliases.get(asked.of)
-    elif asked.kind == "ids":
-        of = next((group for group in subject.groups if group.id == asked.of), None)
-    elif asked.kind == "names":
-        of = next((group for group in subject.groups if group.name == asked.of), None)
+    if directive.kind == "aliases":
+        of = subject.aliases.get(directive.of)
+    elif directive.kind == "ids":
+        of = next((group for group in subject.groups if group.id == directive.of), None)
+    elif directive.kind == "names":
+        of = next((group for group in subject.groups if group.name == directive.of), None)
     if of is None:
         return None
-    match asked.member:
+    match directive.member:
         case "id":
             return of.id
         case "name":
             return of.name
         case "custom_metadata":
-            return of.custom_metadata.get(asked.key) if isinstance(of, AliasFacts) else None
+            return of.custom_metadata.get(directive.key) if isinstance(of, AliasFacts) else None
         case _:
-            return of.metadata.get(asked.key)
+            return of.metadata.get(directive.key)

@@ -1,4 +1,4 @@
-"""Response wrapping: an answer that is kept under a token of its own, and can be had once. See DESIGN.md in `core/`."""
+"""Response wrapping: a response is stored under a single-use wrapping token. See `core/DESIGN.md`."""
 
 from holdfast.core.wrapping.store import WRAP_TTL_S_MAX, wrap, wrapping_prefix
 

@@ -1,4 +1,4 @@
-"""`sys/wrapping`: wrapping, unwrapping, wrapping anew and looking up. Paths, members and meanings are Vault's."""
+"""`sys/wrapping`: wrap, unwrap, rewrap and lookup, with Vault's paths and parameters."""
 
 from __future__ import annotations
 
@@ -15,34 +15,47 @@ from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.transaction import Transaction
 
-_TOKEN: Mapping[str, Field] = {
-    "token": Text(help="The wrapping token; the token that asks when it is not given.", secret=True)
-}
-_GIVEN: Mapping[str, Field] = {"token": Text(help="The wrapping token.", required=True, secret=True)}
+_TOKEN: Mapping[str, Field] = {"token": Text(help="The wrapping token. Defaults to the calling token.", secret=True)}
+_REQUIRED_TOKEN: Mapping[str, Field] = {"token": Text(help="The wrapping token.", required=True, secret=True)}
 
 
 def wrapping_mounts() -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
+    """Return the system mounts to add to the router."""
     return [SystemMount("sys/wrapping/", WrappingEngine(), wrapping_prefix)]
 
 
 class WrappingEngine:
-    """See the module."""
+    """Serves `sys/wrapping`."""
 
     type = "wrapping"
-    help = "Keeps an answer for whoever brings its token, once."
+    help = "Response wrapping: store a response under a single-use token."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
-            _path("wrap", OperationSpec(_wrap, "Have what is sent kept wrapped.", free_form=True, in_turn=False)),
-            _path("unwrap", OperationSpec(_unwrap, "Have the wrapped answer, once.", _TOKEN, in_turn=False)),
             _path(
-                "rewrap", OperationSpec(_rewrap, "Have it wrapped anew, under another token.", _GIVEN, in_turn=False)
+                "wrap",
+                OperationSpec(_wrap, "Wrap the request data in a wrapping token.", free_form=True, in_turn=False),
+            ),
+            _path(
+                "unwrap",
+                OperationSpec(
+                    _unwrap, "Return the wrapped response. A wrapping token can be used once.", _TOKEN, in_turn=False
+                ),
+            ),
+            _path(
+                "rewrap",
+                OperationSpec(
+                    _rewrap, "Move a wrapped response to a new wrapping token.", _REQUIRED_TOKEN, in_turn=False
+                ),
             ),
             _path(
                 "lookup",
-                OperationSpec(_lookup, "Where and when it was wrapped.", _GIVEN, in_turn=False),
+                OperationSpec(
+                    _lookup,
+                    "Look up a wrapping token's creation path, creation time and TTL.",
+                    _REQUIRED_TOKEN,
+                    in_turn=False,
+                ),
                 unauthenticated=True,
             ),
         )
@@ -54,63 +67,64 @@ def _path(pattern: str, operation: OperationSpec, *, unauthenticated: bool = Fal
 
 async def _wrap(ctx: HandlerContext, tree: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
     if not ctx.wrap_ttl_s:
-        raise InvalidArgument(
-            "say for how long it is to be kept: ask for a wrapped answer (-wrap-ttl)", field="wrap_ttl"
-        )
+        raise InvalidArgument("a wrap TTL is required: set X-Vault-Wrap-TTL or -wrap-ttl", field="wrap_ttl")
     return Response(data=dict(ctx.data))
 
 
 async def _unwrap(ctx: HandlerContext, tree: StorageView) -> Response:
-    txn, token, kept = await _found(ctx, tree)
-    if kept.waiting and not (waiting := await waiting_in(txn, kept)).approved:
+    txn, token, wrapped = await _load_wrapped(ctx, tree)
+    if wrapped.waiting and not (waiting := await waiting_in(txn, wrapped)).approved:
         raise FailedPrecondition(
-            "request needs further approval: give the accessor of the wrapping token to those who may approve it"
+            "request needs further approval: give the accessor of the wrapping token to the approvers"
             " (sys/control-group/authorize)"
         )
     await store.use_up(txn, token)
-    return Response(resume=waiting) if kept.waiting else await store.opened(kept)
+    return Response(resume=waiting) if wrapped.waiting else await store.opened(wrapped)
 
 
 async def _rewrap(ctx: HandlerContext, tree: StorageView) -> Response:
-    txn, token, kept = await _found(ctx, tree)
-    if kept.waiting:
-        raise FailedPrecondition("a request that waits for approval is not wrapped anew, or it would wait for ever")
+    txn, token, wrapped = await _load_wrapped(ctx, tree)
+    if wrapped.waiting:
+        raise FailedPrecondition(
+            "a request that awaits approval cannot be rewrapped, because that would extend its TTL"
+        )
     await store.use_up(txn, token)
-    return await store.rewrap(txn, kept, scope=token.scope, now=ctx.now, random_bytes=ctx.random_bytes)
+    return await store.rewrap(txn, wrapped, scope=token.scope, now=ctx.now, random_bytes=ctx.random_bytes)
 
 
 async def _lookup(ctx: HandlerContext, tree: StorageView) -> Response:
-    _, _, kept = await _found(ctx, tree)
+    _, _, wrapped = await _load_wrapped(ctx, tree)
     return Response(
-        data={"creation_path": kept.path, "creation_time": rfc3339(kept.created), "creation_ttl": kept.ttl_s}
+        data={"creation_path": wrapped.path, "creation_time": rfc3339(wrapped.created), "creation_ttl": wrapped.ttl_s}
     )
 
 
-async def _found(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, Known, Wrapped]:
-    """The wrapping token that a request means, and what is kept under it.
+async def _load_wrapped(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, Known, Wrapped]:
+    """Return the request's wrapping token and the record stored under it.
 
-    Raises InvalidArgument, the same whether there never was such a token, it has ended or it was used."""
+    Raises the same InvalidArgument whether the token never existed, has expired or was used.
+    """
     assert isinstance(tree, Transaction)
-    token = await _meant(ctx, tree)
-    kept = None if token is None else await store.find(tree, token)
-    if token is None or kept is None:
+    token = await _wrapping_token(ctx, tree)
+    wrapped = None if token is None else await store.find(tree, token)
+    if token is None or wrapped is None:
         raise InvalidArgument(
-            "the wrapping token is not valid: it has ended, or was used, which nobody but you should have done; look"
-            " into the audit log for who did",
+            "the wrapping token is not valid: it has expired or was already used. If you did not use it,"
+            " check the audit log to see who did",
             field="token",
         )
-    return tree, token, kept
+    return tree, token, wrapped
 
 
-async def _meant(ctx: HandlerContext, txn: Transaction) -> Known | None:
-    given = ctx.data["token"]
-    if given:
+async def _wrapping_token(ctx: HandlerContext, txn: Transaction) -> Known | None:
+    supplied = ctx.data["token"]
+    if supplied:
         namespaces = await stored_namespaces(txn)
-        scope = namespaces.scope_of_token(given)
-        found = await by_token(txn.view(tokens_prefix(scope)), given, now=ctx.now)
-        if found is not None:
-            namespaces.check_open(scope)  # it may be another one than that of the request
+        scope = namespaces.scope_of_token(supplied)
+        token = await by_token(txn.view(tokens_prefix(scope)), supplied, now=ctx.now)
+        if token is not None:
+            namespaces.check_open(scope)  # may differ from the request's namespace
     else:
         scope = ctx.caller.scope
-        found = await named(txn.view(tokens_prefix(scope)), ctx.caller.accessor, now=ctx.now)
-    return None if found is None else Known(found.hash, found.entry, scope)
+        token = await named(txn.view(tokens_prefix(scope)), ctx.caller.accessor, now=ctx.now)
+    return None if token is None else Known(token.hash, token.entry, scope)

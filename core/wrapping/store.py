@@ -1,7 +1,7 @@
-"""The wrapped answers: one record each, under the hash of the token that it can be had with.
+"""Stores wrapped responses, each under the hash of its wrapping token.
 
-A wrapping token is a token like any other: one use, an end that cannot be put off, no parent, and a policy that allows
-unwrapping and nothing else. The answer goes with it.
+A wrapping token is an ordinary token with one use, a fixed TTL, no parent, and a policy that allows only unwrapping.
+The response is deleted with the token.
 """
 
 from __future__ import annotations
@@ -26,12 +26,15 @@ from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
 WRAP_TTL_S_MAX = 768 * 3600
-"""How long an answer may be kept wrapped, in seconds: 32 days."""
+"""The maximum wrapping TTL in seconds: 32 days."""
 
 
 class Wrapped(msgspec.Struct, frozen=True, kw_only=True):
-    """One wrapped answer. path: where it was asked for, in the namespace of the token. waiting: in place of an answer,
-    a request that is done when it is unwrapped, if it was approved (`core/policy/approvals.py`)."""
+    """A wrapped response.
+
+    path: the request path, relative to the token's namespace.
+    waiting: instead of a response, a request that runs on unwrapping once it is approved (`policy/approvals.py`).
+    """
 
     answer: bytes
     path: str
@@ -46,7 +49,7 @@ class Wrapped(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def wrapping_prefix(scope: Scope) -> str:
-    """Where the wrapped answers of a namespace are."""
+    """Return the storage prefix of a namespace's wrapped responses."""
     return scope.local("wrapping")
 
 
@@ -60,79 +63,85 @@ async def wrap(
     now: datetime,
     random_bytes: Callable[[int], bytes],
 ) -> Response:
-    """Keep an answer; returns the one that stands for it. path: where it was asked for, relative to the namespace.
+    """Store a response and return the `wrap_info` response that replaces it.
 
-    Raises InvalidArgument when it is to be kept for too long."""
+    path: the request path, relative to the namespace. Raises InvalidArgument if the TTL is too long.
+    """
     if ttl_s > WRAP_TTL_S_MAX:
-        raise InvalidArgument(
-            f"an answer is kept wrapped for at most {WRAP_TTL_S_MAX} s: ask for less", field="wrap_ttl"
-        )
-    named = response.auth.get("accessor") if response.auth else (response.data or {}).get("secret_id_accessor")
-    accessor = str(named or "")
+        raise InvalidArgument(f"the wrap TTL must be at most {WRAP_TTL_S_MAX} s", field="wrap_ttl")
+    source_accessor = (
+        response.auth.get("accessor") if response.auth else (response.data or {}).get("secret_id_accessor")
+    )
+    accessor = str(source_accessor or "")
     encoded = await response_codec.encode_async(response)
-    kept = Wrapped(answer=encoded, path=path, created=now, ttl_s=ttl_s, wrapped_accessor=accessor)
-    return await keep(txn, kept, scope=scope, now=now, random_bytes=random_bytes)
+    wrapped = Wrapped(answer=encoded, path=path, created=now, ttl_s=ttl_s, wrapped_accessor=accessor)
+    return await keep(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
 
 
 async def rewrap(
-    txn: Transaction, kept: Wrapped, *, scope: Scope, now: datetime, random_bytes: Callable[[int], bytes]
+    txn: Transaction, wrapped: Wrapped, *, scope: Scope, now: datetime, random_bytes: Callable[[int], bytes]
 ) -> Response:
-    """Keep a wrapped answer under another token, for as long as it was to be kept at first."""
-    return await keep(txn, msgspec.structs.replace(kept, created=now), scope=scope, now=now, random_bytes=random_bytes)
+    """Store a wrapped response under a new token, with its original TTL."""
+    return await keep(
+        txn, msgspec.structs.replace(wrapped, created=now), scope=scope, now=now, random_bytes=random_bytes
+    )
 
 
 async def find(txn: Transaction, token: Known) -> Wrapped | None:
-    """What is kept under a token; None when it is no wrapping token, or was used."""
-    return decode_record(await _view(txn, token.scope).get(token.hash), Wrapped, "a wrapped answer's record")
+    """Return the record under a token, or None if it is not an unused wrapping token."""
+    return decode_record(await _view(txn, token.scope).get(token.hash), Wrapped, "a wrapped response's record")
 
 
-def put(txn: Transaction, token: Known, kept: Wrapped) -> None:
-    """Store what is kept under a token."""
-    _view(txn, token.scope).put(token.hash, msgspec.msgpack.encode(kept))
+def put(txn: Transaction, token: Known, wrapped: Wrapped) -> None:
+    """Store the record under a wrapping token."""
+    _view(txn, token.scope).put(token.hash, msgspec.msgpack.encode(wrapped))
 
 
 async def use_up(txn: Transaction, token: Known) -> None:
-    """End a wrapping token, and what is kept under it."""
+    """Revoke a wrapping token and delete its record."""
     _view(txn, token.scope).delete(token.hash)
     await revoke(txn.view(tokens_prefix(token.scope)), token)
 
 
-async def opened(kept: Wrapped) -> Response:
-    """The answer as it was. Raises Corruption."""
+async def opened(wrapped: Wrapped) -> Response:
+    """Decode the wrapped response. Raises Corruption."""
     try:
-        return await response_codec.decode_async(kept.answer)
+        return await response_codec.decode_async(wrapped.answer)
     except response_codec.UnknownForm:
-        raise Corruption("a wrapped answer does not parse: restore this node from its peers") from None
+        raise Corruption("a wrapped response cannot be decoded: restore this node from its peers") from None
 
 
 async def keep(
-    txn: Transaction, kept: Wrapped, *, scope: Scope, now: datetime, random_bytes: Callable[[int], bytes]
+    txn: Transaction, wrapped: Wrapped, *, scope: Scope, now: datetime, random_bytes: Callable[[int], bytes]
 ) -> Response:
-    """Keep something under a new token. One that something waits under may be tried before it is approved."""
+    """Store a record under a new wrapping token.
+
+    A pending request's token has no use limit, so that it can be polled.
+    """
     view = txn.view(tokens_prefix(scope))
     entry = TokenEntry(
         accessor=tokens.new_accessor(random_bytes),
         policies=(WRAPPING_POLICY,),
         created=now,
-        ttl_s=kept.ttl_s,
-        creation_ttl_s=kept.ttl_s,
-        explicit_max_ttl_s=kept.ttl_s,
-        num_uses=0 if kept.waiting else 1,
-        path=kept.path,
+        ttl_s=wrapped.ttl_s,
+        creation_ttl_s=wrapped.ttl_s,
+        explicit_max_ttl_s=wrapped.ttl_s,
+        num_uses=0 if wrapped.waiting else 1,
+        path=wrapped.path,
     )
     token = await tokens.create(view, entry, random_bytes, scope)
     known = await by_token(view, token, now=now)
-    assert known is not None, "a token that was made in this transaction"
-    put(txn, Known(known.hash, known.entry, scope), kept)
+    assert known is not None, "the token was created in this transaction"
+    put(txn, Known(known.hash, known.entry, scope), wrapped)
     info: dict[str, Any] = {
         "token": token,
         "accessor": entry.accessor,
-        "ttl": kept.ttl_s,
+        "ttl": wrapped.ttl_s,
         "creation_time": rfc3339(now),
-        "creation_path": kept.path,
+        "creation_path": wrapped.path,
     }
-    if kept.wrapped_accessor:
-        info["wrapped_accessor"] = kept.wrapped_accessor
+    if wrapped.wrapped_accessor:
+        info["wrapped_accessor"] = wrapped.wrapped_accessor
     return Response(wrap_info=info)
 
 

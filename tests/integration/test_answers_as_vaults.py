@@ -105,13 +105,13 @@ def test_tokens_are_made_as_asked_for(holdfast: Command) -> None:
     made = holdfast("token create -renewable=false -id=chosen -policy=no-such -format=json").json
     assert (made["auth"]["client_token"], made["auth"]["renewable"]) == ("chosen", False)
     assert "no-such" in made["warnings"][0]
-    assert "no policy 'no-such'" in holdfast("token create -policy=no-such").err
+    assert "policy 'no-such' does not exist" in holdfast("token create -policy=no-such").err
     assert holdfast("token lookup -format=json", VAULT_TOKEN="chosen").json["data"]["display_name"] == "token"
-    assert "there is a token of this id" in holdfast("token create -id=chosen", code=2).err
+    assert "a token with this id already exists" in holdfast("token create -id=chosen", code=2).err
     assert "'.'" in holdfast("token create -id=a.b", code=2).err
     holdfast("policy write making -", stdin='path "auth/token/create" { capabilities = ["update"] }')
     making = holdfast("token create -field=token -policy=making").out
-    assert "only a token with the policy root" in holdfast("token create -id=x", VAULT_TOKEN=making, code=2).err
+    assert "only a token with the root policy" in holdfast("token create -id=x", VAULT_TOKEN=making, code=2).err
     assert "allows nothing" in holdfast("policy write empty -", stdin="# later").err
 
 

@@ -193,7 +193,7 @@ async def test_a_token_is_bound_to_the_networks_that_its_login_has_by_now() -> N
             await use("auth/token/lookup-self", address)
     await use("auth/token/lookup-self")
     await bind("198.51.100.0/24")
-    with pytest.raises(FailedPrecondition, match="other networks"):
+    with pytest.raises(FailedPrecondition, match="do not overlap"):
         await use("auth/token/renew-self")
 
 

@@ -279,7 +279,7 @@ async def test_no_other_way_leads_to_what_waits_for_approval() -> None:
     [many] = await core.read_all([them.node.request("read", "secret/data/db", token=token)])
     assert isinstance(many, Response)
     assert many.data is None
-    with pytest.raises(FailedPrecondition, match="ask by path"):
+    with pytest.raises(FailedPrecondition, match="use the generic API"):
         await them.ask("ada", "read", "secret/data/db", needs="versioned secrets")
     them.tokens["batch"] = await them.node.token_by("auth/token/create", {"type": "batch", "policies": "ada"})
     with pytest.raises(FailedPrecondition, match="who asks"):

@@ -83,7 +83,7 @@ async def test_a_renewal_goes_no_further_than_the_mount_is_tuned_to() -> None:
     node.time += 3500
     assert await renew(node, token) == 7200 - 7000
     await node.ask("update", "sys/auth/userpass/tune", {"max_lease_ttl": "1h"})
-    with pytest.raises(FailedPrecondition, match="longest life"):
+    with pytest.raises(FailedPrecondition, match="maximum TTL"):
         await renew(node, token)
 
 

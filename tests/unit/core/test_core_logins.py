@@ -124,7 +124,7 @@ async def test_a_renewal_asks_the_method_whether_it_would_let_the_holder_in() ->
     accessor = (await node.ask("read", "auth/token/lookup-self", token=token))["accessor"]
     await node.ask("delete", "auth/userpass/users/alice")
     for path, data in (("renew", {"token": token}), ("renew-accessor", {"accessor": accessor})):
-        with pytest.raises(FailedPrecondition, match="no more"):
+        with pytest.raises(FailedPrecondition, match="no longer accepts"):
             await node.ask("update", f"auth/token/{path}", data)
     assert (await node.ask("read", "auth/token/lookup-self", token=token))["ttl"] > 0
 

@@ -186,7 +186,7 @@ async def test_a_local_mount_writes_nothing_that_clusters_share() -> None:
     changed = {key for key, record in node.consensus.records.items() if before.get(key) != record}
     assert changed
     assert all(key.startswith(KeyClass.LOCAL.value) for key in changed)
-    with pytest.raises(InvalidArgument, match="from its beginning"):
+    with pytest.raises(InvalidArgument, match="local cannot be changed"):
         await node.ask("update", "sys/mounts/home/tune", {"local": False})
     await node.ask("delete", "sys/mounts/home")
     await settled(node.housekeeper())

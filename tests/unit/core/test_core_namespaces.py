@@ -263,7 +263,7 @@ async def test_there_is_a_limit_to_depth_and_number(monkeypatch: pytest.MonkeyPa
     with pytest.raises(InvalidArgument, match="deep"):
         await node.ask("update", f"sys/namespaces/{path}/n")
     monkeypatch.setattr(engine, "NAMESPACES_MAX", DEPTH_MAX)
-    with pytest.raises(FailedPrecondition, match="the most allowed"):
+    with pytest.raises(FailedPrecondition, match="the limit of"):
         await node.ask("update", "sys/namespaces/m")
 
 

@@ -355,7 +355,7 @@ async def test_a_tree_has_a_depth(node: CoreNode) -> None:
         token = await make(node, token=token)
     last = await make(node, token=token)
     assert await valid(node, last)
-    with pytest.raises(FailedPrecondition, match="most allowed"):
+    with pytest.raises(FailedPrecondition, match="ancestors"):
         await make(node, token=last)
 
 

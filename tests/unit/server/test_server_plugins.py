@@ -27,7 +27,7 @@ def test_an_engine_is_loaded_from_its_class_or_as_it_is(attribute: str) -> None:
         ("support.other_engines:NoSuch", "the module has no 'NoSuch'"),
         ("support.other_engines:NOTHING", "cannot create the engine"),
         ("support.other_engines:fails", "cannot create the engine (RuntimeError: no licence)"),
-        ("support.other_engines:Malformed", "two captures have one name"),
+        ("support.other_engines:Malformed", "two captures have the same name"),
         ("support.other_engines:Untyped", "each parameter of an operation must be declared with a Field"),
         ("support.other_engines:Shouting", "a type is 1 to 64 lower-case letters"),
         ("support.other_engines:AnotherKv", "the type 'kv' is already used by a built-in engine"),

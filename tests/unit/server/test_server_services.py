@@ -197,7 +197,7 @@ async def test_a_mount_without_versions_refuses_calls_for_versioned_secrets_and_
                 with pytest.raises(Refused) as caught:
                     await node.call(getattr(node.kv, method), message)
                 assert caught.value.reason == "FAILED_PRECONDITION", method
-                assert "by path" in str(caught.value), method
+                assert "generic API" in str(caught.value), method
             batch = kv_pb2.BatchGetRequest(requests=[kv_pb2.GetRequest(**where)])
             (result,) = (await node.call(node.kv.BatchGet, batch)).results
             assert result.error.reason == "FAILED_PRECONDITION"
