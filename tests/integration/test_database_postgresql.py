@@ -157,7 +157,7 @@ async def test_passwords_follow_the_connections_policy(server: Postgres) -> None
     assert given["password"].isdecimal()
     quotes = 'length = 30\nrule "charset" { charset = "0123456789\'" }'
     await rig.ask("update", "sys/policies/password/digits", {"policy": quotes})
-    with pytest.raises(FailedPrecondition, match="take that out of the password policy"):
+    with pytest.raises(FailedPrecondition, match="remove those characters from the password policy"):
         await rig.ask("read", "database/creds/readonly")
 
 

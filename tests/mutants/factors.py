@@ -52,7 +52,7 @@ MUTANTS = (
         "factors_own_request_is_approved",
         "nobody else has to approve",
         "core/policy/approvals.py",
-        "    await _check_another(txn, waiting, subject)\n",
+        "    await _check_approver(txn, waiting, subject)\n",
         "",
         _condition("an_answer_waits_until_enough_others_have_approved"),
     ),

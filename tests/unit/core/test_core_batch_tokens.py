@@ -135,8 +135,8 @@ async def test_a_key_rotation_ends_none_and_a_dropped_term_ends_its_own() -> Non
     assert token.terms == (2,)
     only_new = CoreNode(node.consensus, keyring=token)
     batch = BatchTokens(only_new.open_barrier)
-    assert await batch._open(new, ROOT) is not None
-    assert await batch._open(old, ROOT) is None
+    assert await batch._decrypt(new, ROOT) is not None
+    assert await batch._decrypt(old, ROOT) is None
 
 
 async def test_a_token_role_decides_what_its_tokens_are() -> None:

@@ -69,19 +69,19 @@ OPS = 'identity { group_names = ["ops"] approvals = 1 }'
 @pytest.mark.parametrize(
     ("condition", "words"),
     [
-        ("bound_cidrs = []", "not empty"),
-        ('bound_cidrs = ["10.0.0.0/99"]', "no network"),
-        ('bound_cidrs = "10.0.0.0/8"', "must be a list"),
-        ('allowed_times = ["25:00-26:00"]', "no time"),
-        ('allowed_times = ["Mo 08:00-18:00"]', "no time"),
+        ("bound_cidrs = []", "non-empty"),
+        ('bound_cidrs = ["10.0.0.0/99"]', "expected an IP address"),
+        ('bound_cidrs = "10.0.0.0/8"', "must be a non-empty list"),
+        ('allowed_times = ["25:00-26:00"]', "expected a time window"),
+        ('allowed_times = ["Mo 08:00-18:00"]', "expected a time window"),
         ("mfa_methods = [1]", "string"),
         ("control_group = {}", "needs a factor"),
-        (f'control_group = {{ colour = "red" factor "a" {{ {OPS} }} }}', "has ttl"),
+        (f'control_group = {{ colour = "red" factor "a" {{ {OPS} }} }}', "accepts only ttl"),
         ('control_group = { factor "a" { identity { group_names = ["ops"] } } }', "groups and approvals"),
         ('control_group = { factor "a" { identity { approvals = 1 } } }', "groups and approvals"),
         (f'control_group = {{ factor "a" {{ controlled_capabilities = ["delete"] {OPS} }} }}', "among the rule's"),
-        (f'control_group = {{ ttl = "0s" factor "a" {{ {OPS} }} }}', "a second or more"),
-        ('sentinel = "x"', "no such member"),
+        (f'control_group = {{ ttl = "0s" factor "a" {{ {OPS} }} }}', "at least one second"),
+        ('sentinel = "x"', "unknown key"),
     ],
 )
 def test_what_the_compiler_does_not_know_is_refused(condition: str, words: str) -> None:
@@ -99,9 +99,9 @@ async def test_an_answer_waits_until_enough_others_have_approved() -> None:
         who = them.tokens["ada"] if asking else token["token"]
         with pytest.raises(FailedPrecondition, match="needs further approval"):
             await them.node.core.handle(them.node.request("update", "sys/wrapping/unwrap", asking, token=who))
-    with pytest.raises(PermissionDenied, match="asked for themselves"):
+    with pytest.raises(PermissionDenied, match="your own request"):
         await them.approve("ada", accessor)
-    with pytest.raises(PermissionDenied, match="none of the groups"):
+    with pytest.raises(PermissionDenied, match="not in any of the groups"):
         await them.approve("dan", accessor)
     assert not await them.approve("bob", accessor)
     assert not await them.approve("bob", accessor)  # who approves twice is one
@@ -130,7 +130,7 @@ async def test_a_write_happens_when_it_is_approved_and_by_what_holds_then() -> N
     with pytest.raises(PermissionDenied):  # she may not do it any more
         await them.ask("ada", "update", "sys/wrapping/unwrap", token)
     await them.policy("ada", rule(control_group(2)))
-    with pytest.raises(FailedPrecondition, match="want more"):  # than what it has waited for
+    with pytest.raises(FailedPrecondition, match="require additional"):  # than what it has waited for
         await them.ask("ada", "update", "sys/wrapping/unwrap", token)
     await them.policy("ada", rule(control_group()))
     answer = await them.ask("ada", "update", "sys/wrapping/unwrap", token)
@@ -144,7 +144,7 @@ async def test_nobody_approves_as_the_entity_that_they_were_merged_into() -> Non
     waiting = await them.waiting("ada", "read", "secret/data/db")
     merged = {"from_entity_ids": [them.entities["ada"]], "to_entity_id": them.entities["bob"], "force": True}
     await them.node.ask("update", "identity/entity/merge", merged)
-    with pytest.raises(PermissionDenied, match="asked for themselves"):
+    with pytest.raises(PermissionDenied, match="your own request"):
         await them.approve("bob", waiting["accessor"])
     assert await them.approve("cid", waiting["accessor"])
 
@@ -196,7 +196,7 @@ async def test_an_approval_is_not_kept_longer_by_wrapping_anew() -> None:
     await them.policy("ada", rule(control_group()))
     waiting = await them.waiting("ada", "read", "secret/data/db")
     await them.approve("bob", waiting["accessor"])
-    with pytest.raises(FailedPrecondition, match="not wrapped anew"):
+    with pytest.raises(FailedPrecondition, match="cannot be rewrapped"):
         await them.node.ask("update", "sys/wrapping/rewrap", {"token": waiting["token"]})
 
 
@@ -217,7 +217,7 @@ async def test_a_group_of_the_same_name_in_another_namespace_approves_nothing() 
     await them.policy("bob", 'path "tenant/sys/control-group/*" { capabilities = ["update"] }')
     waiting = await them.waiting("ada", "read", "secret/data/db", **inside)
     accessor = {"accessor": waiting["accessor"]}
-    with pytest.raises(PermissionDenied, match="of the namespace in which"):
+    with pytest.raises(PermissionDenied, match="same namespace"):
         await them.ask("eve", "update", "sys/control-group/authorize", accessor, **inside)
     approved = await them.ask("bob", "update", "sys/control-group/authorize", accessor, **inside)
     assert approved.data == {"approved": True}
@@ -245,7 +245,7 @@ async def test_what_waits_ends_with_the_token_that_asked() -> None:
     waiting = await them.waiting("ada", "read", "secret/data/db")
     await them.approve("bob", waiting["accessor"])
     await them.node.ask("update", "auth/token/revoke", {"token": them.tokens["ada"]})
-    with pytest.raises(FailedPrecondition, match="has ended"):
+    with pytest.raises(FailedPrecondition, match="has expired"):
         await them.node.ask("update", "sys/wrapping/unwrap", {"token": waiting["token"]})
 
 
@@ -274,15 +274,15 @@ async def test_no_other_way_leads_to_what_waits_for_approval() -> None:
     them = await people()
     await them.policy("ada", rule(control_group()))
     core, token = them.node.core, them.tokens["ada"]
-    with pytest.raises(FailedPrecondition, match="cannot wait"):
+    with pytest.raises(FailedPrecondition, match="does not support"):
         await core.access(them.node.request("read", "secret/data/db", token=token))
     [many] = await core.read_all([them.node.request("read", "secret/data/db", token=token)])
     assert isinstance(many, Response)
     assert many.data is None
-    with pytest.raises(FailedPrecondition, match="use the generic API"):
+    with pytest.raises(FailedPrecondition, match="send it by path"):
         await them.ask("ada", "read", "secret/data/db", needs="versioned secrets")
     them.tokens["batch"] = await them.node.token_by("auth/token/create", {"type": "batch", "policies": "ada"})
-    with pytest.raises(FailedPrecondition, match="who asks"):
+    with pytest.raises(FailedPrecondition, match="must be identifiable"):
         await them.ask("batch", "read", "secret/data/db")
 
 
@@ -302,7 +302,7 @@ async def test_a_rule_may_want_a_code_with_every_request() -> None:
     code = f"{method}:passcode={key.code(int(node.time) // 30 + 1)}"
     await them.ask("ada", "update", "secret/data/db", {"data": {}}, mfa=(code,))
     await them.policy("ada", rule('mfa_methods = ["gone"]'))
-    with pytest.raises(PermissionDenied, match="not there"):
+    with pytest.raises(PermissionDenied, match="does not exist"):
         await them.ask("ada", "read", "secret/data/db", mfa=(code,))
 
 

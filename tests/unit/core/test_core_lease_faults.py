@@ -53,7 +53,7 @@ async def test_leases_end_when_the_auth_method_that_their_holder_came_of_is_disa
     kept = await rig.give()
     given = await rig.give(await logged_in(rig, token_type))
     await rig.ask("delete", "sys/auth/userpass")
-    with pytest.raises(FailedPrecondition, match="token that the lease was given to has ended"):
+    with pytest.raises(FailedPrecondition, match="its token expired or was revoked"):
         await rig.whole("update", "sys/leases/renew", {"lease_id": given.lease_id})
     for _ in range(10):
         await rig.housekeeper.step()

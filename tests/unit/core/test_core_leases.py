@@ -78,13 +78,13 @@ async def test_a_keeper_rests_only_when_it_has_looked_into_every_namespace(monke
         await rig.ask("update", f"sys/namespaces/{name}")
     await rig.keep()
     looked: list[str] = []
-    piece = EndedTokens._piece_of
+    piece = EndedTokens._step_in
 
     async def looks(keeper: EndedTokens, txn: Transaction, scope: Scope, now: datetime) -> bool:
         looked.append(scope.path)
         return await piece(keeper, txn, scope, now)
 
-    monkeypatch.setattr(EndedTokens, "_piece_of", looks)
+    monkeypatch.setattr(EndedTokens, "_step_in", looks)
     rig.advance(SLOT_S)
     for _ in range(12):
         await rig.keeper.turn()
@@ -114,7 +114,7 @@ async def test_a_renewal_counts_from_now_and_ends_at_the_longest_life() -> None:
     assert len(await rig.live()) == 1
     renewed = await rig.whole("update", f"sys/leases/renew/{given.lease_id}", {"increment": 7200})
     assert renewed.lease_duration_s == 3600 - 140
-    assert "cut" in renewed.warnings[0]
+    assert "capped" in renewed.warnings[0]
     rig.advance(3460 + SLOT_S)
     await rig.keep()
     assert await rig.live() == set()
@@ -126,7 +126,7 @@ async def test_a_lease_that_cannot_be_renewed_is_not() -> None:
     rig = await LeaseRig().start(renewable=False)
     given = await rig.give()
     assert not given.renewable
-    with pytest.raises(FailedPrecondition, match="cannot be renewed"):
+    with pytest.raises(FailedPrecondition, match="not renewable"):
         await rig.ask("update", "sys/leases/renew", {"lease_id": given.lease_id})
 
 
@@ -233,7 +233,7 @@ async def test_force_ends_leases_whose_engine_fails() -> None:
     rig = await LeaseRig().start()
     await rig.give()
     await rig.ask("update", "lease/config/r", {"failures": 1})
-    with pytest.raises(FailedPrecondition, match="did not take back"):
+    with pytest.raises(FailedPrecondition, match="failed to revoke"):
         await rig.ask("update", "sys/leases/revoke-prefix/lease", {"sync": True})
     await rig.ask("update", "sys/leases/revoke-force/lease")
     await rig.keep()

@@ -182,9 +182,9 @@ async def test_a_watch_takes_one_code_and_ends_when_its_rule_wants_more() -> Non
     given = await access(asked)
     assert (await access(asked, before=given)).path == given.path
     await them.policy("ada", rule(f'mfa_methods = ["phone", "{method}"]'))
-    with pytest.raises(FailedPrecondition, match="want more"):
+    with pytest.raises(FailedPrecondition, match="require additional"):
         await access(asked, before=given)
     await them.policy("ada", rule(control_group()))
     for before in (given, None):
-        with pytest.raises(FailedPrecondition, match="want more" if before else "cannot wait"):
+        with pytest.raises(FailedPrecondition, match="require additional" if before else "streaming request cannot wait"):
             await access(asked, before=before)

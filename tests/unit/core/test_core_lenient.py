@@ -32,7 +32,7 @@ async def test_what_means_something_to_vault_is_refused_and_not_left_out() -> No
         ("auth/token/create", {"policies": "a", "entity_alias": "amy"}),
         ("auth/token/roles/r", {"path_suffix": "x"}),
     ):
-        with pytest.raises(InvalidArgument, match="does not have"):
+        with pytest.raises(InvalidArgument, match="does not support"):
             await lenient(node, "update", path, data)
     assert (await lenient(node, "update", "auth/token/create", {"policies": "a", "entity_alias": ""})).auth
 

@@ -104,7 +104,7 @@ def route(operation: str, path: str, data: dict[str, Any] | None = None) -> Any:
 def test_create_and_update_fall_back_to_each_other() -> None:
     assert route("create", "p/only-update/x").fields == {"name": "x"}
     assert route("update", "p/only-create/x").fields == {"name": "x"}
-    with pytest.raises(Unimplemented, match="it has create"):
+    with pytest.raises(Unimplemented, match="it supports create"):
         route("delete", "p/only-create/x")
 
 

@@ -178,7 +178,7 @@ async def test_wrap_keeps_what_is_sent_and_needs_a_time() -> None:
     answer = await rig.whole("update", "sys/wrapping/wrap", {"a": "b"}, wrap_ttl_s=10)
     assert answer.wrap_info is not None
     assert await rig.ask("update", "sys/wrapping/unwrap", token=answer.wrap_info["token"]) == {"a": "b"}
-    with pytest.raises(InvalidArgument, match="how long"):
+    with pytest.raises(InvalidArgument, match="wrap TTL is required"):
         await rig.ask("update", "sys/wrapping/wrap", {"a": "b"})
     with pytest.raises(InvalidArgument, match="at most"):
         await rig.ask("read", "secret/data/x", wrap_ttl_s=10**9)
