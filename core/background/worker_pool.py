@@ -1,4 +1,4 @@
-"""Expensive work of handlers, such as hashing a password: in threads, few at once, with a bounded queue."""
+"""Thread pools with bounded queues for expensive handler work, such as password hashing."""
 
 from __future__ import annotations
 
@@ -16,31 +16,36 @@ from holdfast.proto.errors import Overloaded
 T = TypeVar("T")
 
 RUNNING_MAX = 2
-"""How many pieces of work run at once. Each may need tens of megabytes of memory and a core."""
+"""The number of concurrent jobs. Each may need a core and tens of megabytes of memory."""
 
 WAITING_MAX = 64
-"""How many requests without a token wait for their turn. One more is refused at once."""
+"""The queue length for unauthenticated requests. Further requests are rejected immediately."""
 
 OUTSIDE_MAX = 16
-"""How many requests wait for other servers at once, in threads of their own: they need no core."""
+"""The number of concurrent calls to external servers. They have their own threads and need no core."""
 
 KNOWN_WAITING_MAX = 4096
-"""The same of those with a token, who have a pool of their own: so a flood of logins keeps no signature waiting."""
+"""The queue length for authenticated requests. They have their own pool, so a login flood does not delay them."""
 
 
 STRANGERS_NICE = 10
-"""How much the threads that work for those without a token stand back: where others want the processor too, they get a
-tenth of what each of those gets. So a storm of logins costs reads and writes little, on the leader above all."""
+"""The nice value of threads that serve unauthenticated requests. Under contention each gets a tenth of the CPU time of
+another thread, so a login flood barely slows reads and writes, especially on the leader.
+"""
 
 
 class WorkerPool:
-    """The threads of one node. running_max, waiting_max: see the module's constants. name: of threads that it shares
-    with nobody. nice: how much those stand back for the node's other threads."""
+    """A thread pool with a bounded queue.
+
+    running_max, waiting_max: the limits on running and queued jobs.
+    name: if set, the pool has dedicated threads with this name.
+    nice: the nice increment of the dedicated threads.
+    """
 
     def __init__(
         self, *, running_max: int = RUNNING_MAX, waiting_max: int = WAITING_MAX, name: str = "", nice: int = 0
     ) -> None:
-        begin = functools.partial(_stand_back, nice)
+        begin = functools.partial(_lower_priority, nice)
         self._threads = ThreadPoolExecutor(running_max, name, begin) if name else None
         self._running_max = running_max
         self._waiting_max = waiting_max
@@ -48,41 +53,42 @@ class WorkerPool:
         self._waiting: list[asyncio.Future[None]] = []
 
     async def run(self, function: Callable[..., T], *args: Any) -> T:
-        """Wait for a turn and work. Raises Overloaded at once when too many wait.
+        """Run a function in the pool. Raises Overloaded immediately if the queue is full.
 
-        A caller that goes away leaves its work running: the turn ends with the work, not with the caller."""
-        await self._turn()
+        If the caller is cancelled, the job continues and holds its slot until it finishes.
+        """
+        await self._acquire()
         loop = asyncio.get_running_loop()
         try:
             work = loop.run_in_executor(self._threads, functools.partial(function, *args))
         except BaseException:
-            self._done()
+            self._release()
             raise
-        work.add_done_callback(lambda _work: self._done())
+        work.add_done_callback(lambda _work: self._release())
         return await asyncio.shield(work)
 
-    async def _turn(self) -> None:
+    async def _acquire(self) -> None:
         if self._running < self._running_max:
             self._running += 1
             return
         if len(self._waiting) >= self._waiting_max:
-            raise Overloaded("this node does as much expensive work as it may at once: try again in a moment")
-        turn = asyncio.get_running_loop().create_future()
-        self._waiting.append(turn)
+            raise Overloaded("this node's worker queue is full: retry shortly")
+        waiter = asyncio.get_running_loop().create_future()
+        self._waiting.append(waiter)
         try:
-            await turn
+            await waiter
         except asyncio.CancelledError:
-            if turn.done() and not turn.cancelled():
-                self._done()  # the turn came together with the end of the wait
-            elif turn in self._waiting:  # `_done` drops a cancelled turn that it reaches first
-                self._waiting.remove(turn)
+            if waiter.done() and not waiter.cancelled():
+                self._release()  # a slot was granted just before the cancellation
+            elif waiter in self._waiting:  # `_release` drops a cancelled turn that it reaches first
+                self._waiting.remove(waiter)
             raise
 
-    def _done(self) -> None:
+    def _release(self) -> None:
         while self._waiting:
-            turn = self._waiting.pop(0)
-            if not turn.done():
-                turn.set_result(None)
+            waiter = self._waiting.pop(0)
+            if not waiter.done():
+                waiter.set_result(None)
                 return
         self._running -= 1
 
@@ -90,8 +96,8 @@ class WorkerPool:
         return f"<WorkerPool running={self._running} waiting={len(self._waiting)}>"
 
 
-def _stand_back(nice: int) -> None:
-    """Lower the priority of this thread by so much: Linux has one for each. Where it may not be lowered, it stays."""
+def _lower_priority(nice: int) -> None:
+    """Lower this thread's priority by `nice`, if permitted. Linux has a priority per thread."""
     if nice:
         thread = threading.get_native_id()
         with contextlib.suppress(OSError):
@@ -99,7 +105,7 @@ def _stand_back(nice: int) -> None:
 
 
 class Memo:
-    """The work of one request: each function and its arguments once, however often the request is evaluated."""
+    """Memoizes one request's expensive calls, so that re-evaluating the request does not repeat them."""
 
     __slots__ = ("_results", "_workers")
 
@@ -108,12 +114,12 @@ class Memo:
         self._results: dict[tuple[Any, ...], Any] = {}
 
     async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
-        """See Compute in the plug-in contract."""
+        """Run `function(*args)` in the pool, or return its memoized result. Implements `Compute`."""
         key = (function, *args)
         if key not in self._results:
             self._results[key] = await self._workers.run(function, *args)
-        found: T = self._results[key]
-        return found
+        result: T = self._results[key]
+        return result
 
     def __repr__(self) -> str:
         return f"<Memo of {len(self._results)}>"

@@ -1,4 +1,4 @@
-"""Identity: who the holder of a token is, however they logged in. See DESIGN.md in `core/`, "Identity"."""
+"""The identity store: entities, aliases and groups, shared by all auth methods. See "Identity" in `core/DESIGN.md`."""
 
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.effective_identity import given_by, identified, policies_of

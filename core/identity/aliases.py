@@ -1,4 +1,4 @@
-"""`identity/entity-alias`: under which names the mounts know an entity. The meanings are Vault's."""
+"""`identity/entity-alias`: maps a name in an auth method to an entity, as in Vault."""
 
 from __future__ import annotations
 
@@ -14,36 +14,42 @@ from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
-_MEMBERS: Mapping[str, Field] = {
+_FIELDS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
-    "mount_accessor": Text("Names the mount: see sys/auth."),
-    "canonical_id": Text("The entity; a new one when not given."),
-    "custom_metadata": fields.Notes("Strings by name."),
+    "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
+    "canonical_id": Text("ID of the entity that owns the alias. If omitted, a new entity is created."),
+    "custom_metadata": fields.Notes("Custom metadata of the alias, as string key-value pairs."),
 }
 
 
 def alias_paths() -> Sequence[PathSpec]:
-    """The paths below `identity/entity-alias`."""
+    """Return the paths below `identity/entity-alias`."""
     return (
         PathSpec(
             "entity-alias",
-            {Operation.UPDATE: OperationSpec(_write, "Make or change an alias.", {**_MEMBERS, "id": Text("Its id.")})},
-            "The aliases of entities.",
+            {
+                Operation.UPDATE: OperationSpec(
+                    _write, "Create or update an entity alias.", {**_FIELDS, "id": Text("ID of the alias.")}
+                )
+            },
+            "Entity aliases.",
         ),
         PathSpec(
             "entity-alias/id",
             listing.listing(_list),
-            "The ids of the aliases.",
+            "The IDs of the entity aliases.",
         ),
         PathSpec(
             "entity-alias/id/{id}",
             {
-                Operation.READ: OperationSpec(_read, "Read the alias."),
-                Operation.UPDATE: OperationSpec(_write, "Change the alias.", _MEMBERS),
-                Operation.DELETE: OperationSpec(_delete, "Delete the alias; its next login makes a new entity."),
+                Operation.READ: OperationSpec(_read, "Read an entity alias."),
+                Operation.UPDATE: OperationSpec(_write, "Update an entity alias.", _FIELDS),
+                Operation.DELETE: OperationSpec(
+                    _delete, "Delete an entity alias. The next login with its name creates a new entity."
+                ),
             },
-            "An alias by its id.",
-            captures={"id": "Its id."},
+            "An entity alias, by ID.",
+            captures={"id": "ID of the alias."},
         ),
     )
 
@@ -51,8 +57,8 @@ def alias_paths() -> Sequence[PathSpec]:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await directory(view).entity_of_alias_id(ctx.fields["id"])
     if entity is None:
-        raise NotFound("there is no such alias: see identity/entity-alias/id")
-    return Response(data=fields.alias_shown(_of(entity, ctx.fields["id"]), entity.id, await mounts(view)))
+        raise NotFound("no such alias: see identity/entity-alias/id")
+    return Response(data=fields.alias_shown(_alias_by_id(entity, ctx.fields["id"]), entity.id, await mounts(view)))
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
@@ -60,23 +66,23 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     id_ = ctx.fields.get("id") or ctx.data.get("id", "")
     name, accessor = ctx.data["name"], ctx.data["mount_accessor"]
     if id_:
-        holder = await entities.entity_of_alias_id(id_)
-        if holder is None:
-            raise NotFound("there is no alias of this id: leave the id out to make one")
+        owner = await entities.entity_of_alias_id(id_)
+        if owner is None:
+            raise NotFound("no alias has this id: omit id to create an alias")
     elif not name or not accessor:
-        raise InvalidArgument("give the name and the accessor of the mount", field="mount_accessor" if name else "name")
+        raise InvalidArgument("name and mount_accessor are required", field="mount_accessor" if name else "name")
     else:
-        holder = await entities.entity_of_alias(accessor, name)
-    known = None
-    if holder is not None:
-        known = (
-            _of(holder, id_)
+        owner = await entities.entity_of_alias(accessor, name)
+    existing = None
+    if owner is not None:
+        existing = (
+            _alias_by_id(owner, id_)
             if id_
-            else next(a for a in holder.aliases if (a.mount_accessor, a.name) == (accessor, name))
+            else next(a for a in owner.aliases if (a.mount_accessor, a.name) == (accessor, name))
         )
     if accessor and fields.mounted(await mounts(view), accessor) is None:
         raise InvalidArgument("no mount has this accessor: see sys/auth", field="mount_accessor")
-    alias = known or Alias(
+    alias = existing or Alias(
         id=new_id(ctx.random_bytes), name=name, mount_accessor=accessor, created=ctx.now, updated=ctx.now
     )
     changes: dict[str, Any] = {"updated": ctx.now}
@@ -87,33 +93,33 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["custom_metadata"] is not None:
         changes["custom_metadata"] = ctx.data["custom_metadata"]
     alias = msgspec.structs.replace(alias, **changes)
-    entity = await _put(ctx, entities, holder, alias, ctx.data["canonical_id"])
+    entity = await _put(ctx, entities, owner, alias, ctx.data["canonical_id"])
     return Response(data={"id": alias.id, "canonical_id": entity.id})
 
 
 async def _put(
-    ctx: HandlerContext, entities: Directory, holder: Entity | None, alias: Alias, canonical_id: str
+    ctx: HandlerContext, entities: Directory, owner: Entity | None, alias: Alias, canonical_id: str
 ) -> Entity:
-    """Store an alias with its entity: the one that is named, or that has it, or a new one."""
-    target = holder
+    """Store an alias on the requested entity, else on its current entity, else on a new one."""
+    target = owner
     if canonical_id:
         target = await entities.moved(canonical_id)
         if target is None:
-            raise InvalidArgument("there is no entity of this id", field="canonical_id")
+            raise InvalidArgument("no entity has the ID in canonical_id", field="canonical_id")
     elif target is None:
         id_ = new_id(ctx.random_bytes)
         name = made_up_name("entity", id_)
-        made = Entity(id=id_, name=name, created=ctx.now, updated=ctx.now, aliases=(alias,))
-        await entities.put_entity(made)
-        return made
-    others = tuple(one for one in target.aliases if one.id != alias.id)
-    if any(one.mount_accessor == alias.mount_accessor for one in others):
-        raise AlreadyExists("the entity has an alias of this mount: change or delete that one first")
+        created = Entity(id=id_, name=name, created=ctx.now, updated=ctx.now, aliases=(alias,))
+        await entities.put_entity(created)
+        return created
+    others = tuple(other for other in target.aliases if other.id != alias.id)
+    if any(other.mount_accessor == alias.mount_accessor for other in others):
+        raise AlreadyExists("the entity already has an alias for this mount: update or delete that alias first")
     if len(others) >= ALIASES_MAX:
-        raise FailedPrecondition(f"an entity may have {ALIASES_MAX} aliases")
-    if holder is not None and holder.id != target.id:
-        left = tuple(one for one in holder.aliases if one.id != alias.id)
-        await entities.put_entity(msgspec.structs.replace(holder, aliases=left, updated=ctx.now), holder)
+        raise FailedPrecondition(f"an entity can have at most {ALIASES_MAX} aliases")
+    if owner is not None and owner.id != target.id:
+        remaining = tuple(other for other in owner.aliases if other.id != alias.id)
+        await entities.put_entity(msgspec.structs.replace(owner, aliases=remaining, updated=ctx.now), owner)
     entity = msgspec.structs.replace(target, aliases=(*others, alias), updated=ctx.now)
     await entities.put_entity(entity, target)
     return entity
@@ -123,8 +129,8 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
     entity = await entities.entity_of_alias_id(ctx.fields["id"])
     if entity is not None:
-        left = tuple(alias for alias in entity.aliases if alias.id != ctx.fields["id"])
-        await entities.put_entity(msgspec.structs.replace(entity, aliases=left, updated=ctx.now), entity)
+        remaining = tuple(alias for alias in entity.aliases if alias.id != ctx.fields["id"])
+        await entities.put_entity(msgspec.structs.replace(entity, aliases=remaining, updated=ctx.now), entity)
     return Response()
 
 
@@ -132,10 +138,10 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     entities, table = directory(view), await mounts(view)
 
     def info(id_: str, entity: Entity) -> dict[str, Any]:
-        return fields.alias_data(_of(entity, id_), entity.id, table)
+        return fields.alias_data(_alias_by_id(entity, id_), entity.id, table)
 
     return await listing.by_id(ctx, entities, "alias", find=entities.entity_of_alias_id, info=info, what="aliases")
 
 
-def _of(entity: Entity, alias_id: str) -> Alias:
+def _alias_by_id(entity: Entity, alias_id: str) -> Alias:
     return next(alias for alias in entity.aliases if alias.id == alias_id)

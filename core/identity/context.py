@@ -1,7 +1,6 @@
-"""Where handlers of `identity/` find their namespace's identity store and mounts.
+"""Gives the handlers of `identity/` access to their namespace's identity store and mount table.
 
-Their view is the core's own part of the namespace, as that of `sys/mounts`: the mount table is in it, and the identity
-store below `identity/`.
+Like that of `sys/mounts`, their view is the namespace's core prefix, which holds both.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ IDENTITY_NAME = "identity"
 T = TypeVar("T")
 
 
-class _Below:
-    """A part of a view, as a view."""
+class _SubView:
+    """A view of a sub-prefix of another view."""
 
     def __init__(self, view: StorageView, prefix: str) -> None:
         self._view = view
@@ -47,27 +46,27 @@ class _Below:
 
 
 def identity_prefix(scope: Scope) -> str:
-    """Where the identity store of a namespace is."""
+    """Return the storage prefix of a namespace's identity store."""
     return scope.shared(IDENTITY_NAME)
 
 
 def store_of(view: StorageView, name: str = "") -> StorageView:
-    """The identity store, or a part of it."""
-    return _Below(view, f"{IDENTITY_NAME}/{name}" if name else IDENTITY_NAME)
+    """Return a view of the identity store, or of one of its sub-prefixes."""
+    return _SubView(view, f"{IDENTITY_NAME}/{name}" if name else IDENTITY_NAME)
 
 
 def directory(view: StorageView) -> Directory:
-    """The identity store."""
+    """Return the identity store."""
     return Directory(store_of(view))
 
 
 async def drop_later(ctx: HandlerContext, view: StorageView, part: str) -> None:
-    """Have what is below a part of the identity store removed in the background, as what a disabled mount kept is."""
+    """Schedule a sub-prefix of the identity store for garbage collection, like the data of a disabled mount."""
     table = await mounts(view)
     prefix = f"{identity_prefix(ctx.scope)}/{part}"
     view.put(MOUNTS_NAME, MountTable(table.mounts, (*table.dropping, prefix)).encode())
 
 
 async def mounts(view: StorageView) -> MountTable:
-    """The namespace's mounts."""
+    """Return the namespace's mount table."""
     return MountTable.decode(await view.get(MOUNTS_NAME))

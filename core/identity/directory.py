@@ -1,20 +1,20 @@
-"""The identity store of one namespace, as one request sees it.
+"""The identity store of one namespace, as seen by one request.
 
-entity/<id>                          the entity with its aliases, and the ids of the groups that it is in
-entity-name/<name in lower case>     its id
-moved/<id>                           the id of the entity that this one was merged into
-alias/<id>                           the id of its entity
-alias-of/<accessor>/<hash of name>   the id of its entity: a login reads this and the entity
-group/<id>                           the group with its alias, the groups in it and those that it is in
-group-name/<name in lower case>      its id
-group-alias/<id>                     the id of its group
-group-alias-of/<accessor>/<hash>     the id of its group
-member/<group>/<entity>              empty: for showing a group's members. What counts stands in the entity.
-mfa                                  how second factors are proven, and by whom (`mfa/settings.py`)
-factor/<entity>/<method>             an entity's second factor (`mfa/factors.py`)
+entity/<id>                          the entity, with its aliases and the IDs of its groups
+entity-name/<lowercase name>         the entity's ID
+moved/<id>                           the ID of the entity that this one was merged into
+alias/<id>                           the ID of the alias's entity
+alias-of/<accessor>/<hash of name>   the ID of the alias's entity; a login reads this and the entity
+group/<id>                           the group, with its alias, member groups and parent groups
+group-name/<lowercase name>          the group's ID
+group-alias/<id>                     the ID of the alias's group
+group-alias-of/<accessor>/<hash>     the ID of the alias's group
+member/<group>/<entity>              empty; only for listing members, since the entity record is authoritative
+mfa                                  MFA methods and login enforcements (`mfa/settings.py`)
+factor/<entity>/<method>             an entity's MFA secret (`mfa/factors.py`)
 
-Every index is written with the record that it leads to, in one batch. Names are found as they are spelled; two that
-differ in case only cannot stand beside one another.
+Every index entry is written in the same batch as its record. Name lookups are case-sensitive, but two names that differ
+only in case cannot coexist.
 """
 
 from __future__ import annotations
@@ -33,8 +33,7 @@ N = TypeVar("N", Entity, Group)
 
 
 class Directory:
-    """Reads and writes records with their indexes. A record read or put is remembered, so that a walk over groups
-    decodes each once."""
+    """Reads and writes identity records and their indexes. Groups are cached, so a traversal decodes each only once."""
 
     def __init__(self, view: StorageView) -> None:
         self._view = view
@@ -43,58 +42,61 @@ class Directory:
     # --- entities
 
     async def entity(self, id_: str) -> Entity | None:
-        """The entity of an id; None when there is none, or it was merged into another."""
+        """Return the entity with an ID, or None if it does not exist or was merged into another."""
         record = await self._get("entity", id_)
         return None if record is None else decode(record, Entity)
 
     async def moved(self, id_: str) -> Entity | None:
-        """The entity of an id, or the one that this was merged into."""
+        """Return the entity with an ID, or the entity that it was merged into."""
         if (entity := await self.entity(id_)) is not None:
             return entity
         target = await self._get("moved", id_)
-        return None if target is None else await self._led_to(target)
+        return None if target is None else await self._entity_at(target)
 
     async def entity_named(self, name: str) -> Entity | None:
-        """The entity of a name, as it is spelled."""
+        """Return the entity with exactly this name, or None."""
         entity = await self._entity_by(f"entity-name/{name.lower()}") if name else None
         return entity if entity is not None and entity.name == name else None
 
     async def entity_of_alias(self, accessor: str, name: str) -> Entity | None:
-        """The entity that a mount knows under a name. Both records are kept: who logs in does so again."""
+        """Return the entity that has this alias on a mount, or None. Both records are cached, since logins repeat."""
         id_ = await self._view.parsed(_alias_path("alias-of", accessor, name), _id)
-        entity = None if id_ is None else _there(await self._view.parsed(f"entity/{id_}", _entity))
-        return entity and _with(entity, any(_place(alias) == (accessor, name) for alias in entity.aliases))
+        entity = None if id_ is None else _require(await self._view.parsed(f"entity/{id_}", _entity))
+        return entity and _verified(entity, any(_alias_key(alias) == (accessor, name) for alias in entity.aliases))
 
     async def entity_of_alias_id(self, id_: str) -> Entity | None:
-        """The entity that has an alias."""
+        """Return the entity that has the alias with this ID, or None."""
         record = await self._get("alias", id_)
-        entity = None if record is None else await self._led_to(record)
-        return entity and _with(entity, any(alias.id == id_ for alias in entity.aliases))
+        entity = None if record is None else await self._entity_at(record)
+        return entity and _verified(entity, any(alias.id == id_ for alias in entity.aliases))
 
     async def put_entity(self, entity: Entity, before: Entity | None = None) -> None:
-        """Store an entity and what leads to it. before: how it is stored; None for a new one. Raises AlreadyExists when
-        its name or one of its aliases is another's."""
+        """Store an entity and update its indexes. Raises AlreadyExists if its name or an alias belongs to another
+        entity.
+
+        before: the stored version; None for a new entity.
+        """
         if before is None or before.name.lower() != entity.name.lower():
             if before is not None:
                 self._view.delete(f"entity-name/{before.name.lower()}")
             await self._claim(
                 f"entity-name/{entity.name.lower()}",
                 entity.id,
-                "an entity with this name, in this or another case of letters",
+                "an entity with this name (ignoring case)",
             )
-        kept = {alias.id: alias for alias in entity.aliases}
-        known = {} if before is None else {alias.id: alias for alias in before.aliases}
-        for id_, alias in known.items():
-            if id_ not in kept:
+        new = {alias.id: alias for alias in entity.aliases}
+        old = {} if before is None else {alias.id: alias for alias in before.aliases}
+        for id_, alias in old.items():
+            if id_ not in new:
                 self._view.delete(f"alias/{id_}")
-            if id_ not in kept or _place(kept[id_]) != _place(alias):
-                self._view.delete(_alias_path("alias-of", *_place(alias)))
-        for id_, alias in kept.items():
-            if id_ not in known:
+            if id_ not in new or _alias_key(new[id_]) != _alias_key(alias):
+                self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
+        for id_, alias in new.items():
+            if id_ not in old:
                 self._view.put(f"alias/{id_}", entity.id.encode())
-            if id_ not in known or _place(known[id_]) != _place(alias):
+            if id_ not in old or _alias_key(old[id_]) != _alias_key(alias):
                 await self._claim(
-                    _alias_path("alias-of", *_place(alias)), entity.id, "an alias of this mount with this name"
+                    _alias_path("alias-of", *_alias_key(alias)), entity.id, "an alias with this name and mount"
                 )
         joined = set(entity.groups)
         left = set() if before is None else set(before.groups)
@@ -107,20 +109,22 @@ class Directory:
         self._view.put(f"entity/{entity.id}", encode(entity))
 
     def drop_entity(self, entity: Entity) -> None:
-        """Remove an entity and all that leads to it."""
+        """Delete an entity and its index entries."""
         self._view.delete(f"entity/{entity.id}")
         self._view.delete(f"entity-name/{entity.name.lower()}")
         for alias in entity.aliases:
             self._view.delete(f"alias/{alias.id}")
-            self._view.delete(_alias_path("alias-of", *_place(alias)))
+            self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
         for group in entity.groups:
             self._view.delete(f"member/{group}/{entity.id}")
         for moved in entity.merged:
             self._view.delete(f"moved/{moved}")
 
     async def hand_on_factors(self, from_id: str, to_id: str = "") -> None:
-        """Give the second factors of an entity that goes to another, but for methods that the other has one of; without
-        one they go, too."""
+        """Move a removed entity's MFA secrets to another entity, except for methods that it already has.
+
+        Without `to_id`, the secrets are deleted.
+        """
         for method in await all_names(self._view, f"factor/{from_id}"):
             path, other = f"factor/{from_id}/{method}", f"factor/{to_id}/{method}"
             record = await self._view.get(path)
@@ -132,59 +136,60 @@ class Directory:
     # --- groups
 
     async def group(self, id_: str) -> Group | None:
-        """The group of an id."""
+        """Return the group with an ID, or None."""
         if id_ not in self._groups:
             record = await self._get("group", id_)
             self._groups[id_] = None if record is None else decode(record, Group)
         return self._groups[id_]
 
     async def group_named(self, name: str) -> Group | None:
-        """The group of a name, as it is spelled."""
+        """Return the group with exactly this name, or None."""
         group = await self._group_by(f"group-name/{name.lower()}") if name else None
         return group if group is not None and group.name == name else None
 
     async def group_of_alias(self, accessor: str, name: str) -> Group | None:
-        """The external group that a mount knows under a name."""
+        """Return the external group that has this alias on a mount, or None."""
         group = await self._group_by(_alias_path("group-alias-of", accessor, name))
-        return group and _with(group, group.alias is not None and _place(group.alias) == (accessor, name))
+        return group and _verified(group, group.alias is not None and _alias_key(group.alias) == (accessor, name))
 
     async def group_of_alias_id(self, id_: str) -> Group | None:
-        """The group that has an alias."""
+        """Return the group that has the alias with this ID, or None."""
         record = await self._get("group-alias", id_)
-        group = None if record is None else _there(await self.group(record.decode()))
-        return group and _with(group, group.alias is not None and group.alias.id == id_)
+        group = None if record is None else _require(await self.group(record.decode()))
+        return group and _verified(group, group.alias is not None and group.alias.id == id_)
 
     async def put_group(self, group: Group, before: Group | None = None) -> None:
-        """Store a group and what leads to it. Raises AlreadyExists as `put_entity`."""
+        """Store a group and update its indexes. Raises AlreadyExists if its name or alias belongs to another group."""
         if before is None or before.name.lower() != group.name.lower():
             if before is not None:
                 self._view.delete(f"group-name/{before.name.lower()}")
             await self._claim(
                 f"group-name/{group.name.lower()}",
                 group.id,
-                "a group with this name, in this or another case of letters",
+                "a group with this name (ignoring case)",
             )
-        known, kept = None if before is None else before.alias, group.alias
-        if known is not None and (kept is None or kept.id != known.id):
-            self._view.delete(f"group-alias/{known.id}")
-        if known is not None and (kept is None or _place(kept) != _place(known)):
-            self._view.delete(_alias_path("group-alias-of", *_place(known)))
-        if kept is not None:
-            self._view.put(f"group-alias/{kept.id}", group.id.encode())
-            if known is None or _place(known) != _place(kept):
+        old, new = None if before is None else before.alias, group.alias
+        if old is not None and (new is None or new.id != old.id):
+            self._view.delete(f"group-alias/{old.id}")
+        if old is not None and (new is None or _alias_key(new) != _alias_key(old)):
+            self._view.delete(_alias_path("group-alias-of", *_alias_key(old)))
+        if new is not None:
+            self._view.put(f"group-alias/{new.id}", group.id.encode())
+            if old is None or _alias_key(old) != _alias_key(new):
                 await self._claim(
-                    _alias_path("group-alias-of", *_place(kept)), group.id, "a group alias of this mount with this name"
+                    _alias_path("group-alias-of", *_alias_key(new)), group.id, "a group alias with this name and mount"
                 )
         self._replace(group)
 
     async def drop_group(self, group: Group) -> None:
-        """Remove a group and all that leads to it but the entities, in which its id means nothing then, and the
-        records of its members."""
+        """Delete a group and its index entries, except the member index. Its ID remains in entities, where it is
+        ignored.
+        """
         self._view.delete(f"group/{group.id}")
         self._view.delete(f"group-name/{group.name.lower()}")
         if group.alias is not None:
             self._view.delete(f"group-alias/{group.alias.id}")
-            self._view.delete(_alias_path("group-alias-of", *_place(group.alias)))
+            self._view.delete(_alias_path("group-alias-of", *_alias_key(group.alias)))
         self._groups[group.id] = None
 
     def _replace(self, group: Group) -> None:
@@ -192,61 +197,63 @@ class Directory:
         self._groups[group.id] = group
 
     async def members(self, group_id: str, *, limit: int) -> Sequence[str]:
-        """The ids of up to `limit` entities in a group; what is committed, and no precondition."""
+        """Return the IDs of up to `limit` member entities, from committed state and without a precondition."""
         return await self._view.list(f"member/{group_id}", limit=limit)
 
     async def all_members(self, group_id: str) -> list[str]:
-        """The sorted ids of all entities in a group; committed state, and no precondition."""
+        """Return the sorted IDs of all member entities, from committed state and without a precondition."""
         return await all_names(self._view, f"member/{group_id}")
 
     def drop_members(self, group_id: str, entity_ids: Sequence[str]) -> None:
-        """Remove records of a group's members."""
+        """Delete entries from a group's member index."""
         for entity_id in entity_ids:
             self._view.delete(f"member/{group_id}/{entity_id}")
 
-    # --- pages
+    # --- listing
 
     def scan(self, kind: str, after: str) -> AsyncGenerator[str, None]:
-        """Yield the names directly below one of the parts above, in storage order."""
+        """Yield the keys directly below a prefix such as `entity`, in storage order."""
         return scan(self._view, kind, after)
 
     async def named_by(self, kind: str, key: str) -> str:
-        """What an index leads to."""
+        """Return the ID in an index entry, or ""."""
         record = await self._view.get(f"{kind}/{key}")
         return "" if record is None else record.decode()
 
     async def _get(self, kind: str, id_: str) -> bytes | None:
-        """By an id that a caller gave: one that cannot be one is no one's."""
+        """Read a record by a client-supplied ID. A malformed ID finds nothing."""
         return await self._view.get(f"{kind}/{id_}") if is_id(id_) else None
 
     async def _entity_by(self, path: str) -> Entity | None:
         record = await self._view.get(path)
-        return None if record is None else await self._led_to(record)
+        return None if record is None else await self._entity_at(record)
 
-    async def _led_to(self, record: bytes) -> Entity:
-        return _there(await self.entity(record.decode()))
+    async def _entity_at(self, record: bytes) -> Entity:
+        return _require(await self.entity(record.decode()))
 
     async def _group_by(self, path: str) -> Group | None:
         record = await self._view.get(path)
-        return None if record is None else _there(await self.group(record.decode()))
+        return None if record is None else _require(await self.group(record.decode()))
 
     async def _claim(self, path: str, id_: str, what: str) -> None:
         taken = await self._view.get(path)
         if taken is not None and taken.decode() != id_:
-            raise AlreadyExists(f"there is {what}: choose another, or change that one")
+            raise AlreadyExists(f"{what} already exists: choose another name, or update the existing one")
         self._view.put(path, id_.encode())
 
 
-def _there(found: N | None) -> N:
-    if found is None:
-        raise Corruption("an index of the identity store leads nowhere: restore this node from its peers")
-    return found
+def _require(record: N | None) -> N:
+    if record is None:
+        raise Corruption("an identity store index points to a missing record: restore this node from its peers")
+    return record
 
 
-def _with(found: N, has_it: bool) -> N:  # noqa: FBT001
-    """What an index led to, if it has what it was found by: half of another write may be seen, which the request is
-    evaluated again for."""
-    return _there(found if has_it else None)
+def _verified(record: N, matches: bool) -> N:  # noqa: FBT001
+    """Return an indexed record, or raise Corruption if it does not match the index.
+
+    A torn read can cause a mismatch; the request is then re-evaluated.
+    """
+    return _require(record if matches else None)
 
 
 def _id(record: bytes | None) -> str | None:
@@ -258,7 +265,7 @@ def _entity(record: bytes | None) -> Entity | None:
 
 
 def is_id(text: str) -> bool:
-    """Whether a text has the form of an id: then it is one segment of a path."""
+    """Return whether a string has the form of an ID, and is therefore a single path segment."""
     return len(text) == _ID_CHARS and text.replace("-", "").isalnum() and text.isascii()
 
 
@@ -266,19 +273,19 @@ _ID_CHARS = 36
 
 
 def new_id(random_bytes: Callable[[int], bytes]) -> str:
-    """A new id: a random UUID."""
+    """Generate an ID: a random UUID."""
     return str(UUID(bytes=random_bytes(16), version=4))
 
 
 def made_up_name(kind: str, id_: str) -> str:
-    """The name of an entity or a group that was given none, as Vault's."""
+    """Return the default name of an entity or a group, in Vault's format."""
     return f"{kind}_{id_[:8]}{id_[24:28]}"
 
 
-def _place(alias: Alias) -> tuple[str, str]:
+def _alias_key(alias: Alias) -> tuple[str, str]:
     return alias.mount_accessor, alias.name
 
 
 def _alias_path(kind: str, accessor: str, name: str) -> str:
-    """Names may hold anything and be long: what stands in the path is their hash."""
+    """Return the index path of an alias. The name is hashed, because it may be long and contain any character."""
     return f"{kind}/{accessor}/{hashlib.sha256(name.encode(errors='surrogatepass')).hexdigest()}"

@@ -1,7 +1,7 @@
-"""What an entity gives to the tokens that name it: policies, and the facts that policy templates are filled with.
+"""Computes what an entity contributes to its tokens: policies, and the attributes for policy templates.
 
-It is read in the request's own transaction: a write has the entity and all its groups among its preconditions, so that
-disabling an entity or taking a group's policy away refuses writes in flight. It is kept until one of them changes.
+The entity and its groups are read in the request's transaction, so disabling the entity or removing a group's policy
+conflicts with writes in flight. The result is cached until one of those records changes.
 """
 
 from __future__ import annotations
@@ -19,28 +19,30 @@ from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 
-async def identified(txn: Transaction, known: Known) -> Known:
-    """A token with what its entity gives. Raises PermissionDenied as `policies_of`."""
-    if not known.entry.entity_id:
-        return known
-    return dataclasses.replace(known, identity=await given_by(txn, known.scope, known.entry.entity_id))
+async def identified(txn: Transaction, token: Known) -> Known:
+    """Return the token with its entity's policies attached. Raises PermissionDenied like `policies_of`."""
+    if not token.entry.entity_id:
+        return token
+    return dataclasses.replace(token, identity=await given_by(txn, token.scope, token.entry.entity_id))
 
 
 async def given_by(txn: Transaction, scope: Scope, entity_id: str) -> EntityPolicies:
-    """As `policies_of`, kept for all tokens and logins of the entity."""
+    """Like `policies_of`, but cached for all tokens and logins of the entity."""
     prefix = identity_prefix(scope)
     return await txn.cached((prefix, entity_id), lambda part: policies_of(part.view(prefix), entity_id))
 
 
 async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:
-    """What an entity gives. view: the identity store of the token's namespace. Reads at most the entity, 64 groups and
-    the 32 that each may be in. Raises PermissionDenied when the entity is disabled or gone."""
+    """Return an entity's policies and attributes. Raises PermissionDenied if the entity is disabled or deleted.
+
+    view: the identity store of the token's namespace. Reads at most the entity, 64 groups and 32 ancestors of each.
+    """
     directory = Directory(view)
     entity = await directory.moved(entity_id)
     if entity is None:
         raise PermissionDenied("the token's entity has been deleted: log in again")
     if entity.disabled:
-        raise PermissionDenied("the token's entity is disabled: ask for it to be enabled (identity/entity)")
+        raise PermissionDenied("the token's entity is disabled: ask an operator to enable it (identity/entity)")
     direct, inherited = await groups_of(directory, entity.groups)
     groups = [*direct, *inherited]
     sources: dict[str, list[str]] = {}
@@ -59,4 +61,4 @@ async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:
         },
         tuple(GroupFacts(group.id, group.name, group.metadata) for group in groups),
     )
-    return EntityPolicies(entity.id, subject, {policy: tuple(given) for policy, given in sources.items()})
+    return EntityPolicies(entity.id, subject, {policy: tuple(origins) for policy, origins in sources.items()})

@@ -1,5 +1,4 @@
-"""`identity/`: entities, their aliases, groups and theirs; second factors; identity tokens and the
-OpenID provider; and looking them up."""
+"""`identity/`: entities, groups, their aliases and lookups, MFA, identity tokens and the OIDC provider."""
 
 from __future__ import annotations
 
@@ -21,27 +20,25 @@ from holdfast.proto.errors import InvalidArgument
 IDENTITY_PATH = "identity/"
 
 _LOOKUP = {
-    "id": Text("Its id."),
-    "name": fields.Name("Its name."),
-    "alias_id": Text("The id of an alias."),
-    "alias_name": Text("The name of an alias; with alias_mount_accessor."),
-    "alias_mount_accessor": Text("The mount of the alias."),
+    "id": Text("ID of the entity or group."),
+    "name": fields.Name("Name of the entity or group."),
+    "alias_id": Text("ID of an alias."),
+    "alias_name": Text("Name of an alias. Requires alias_mount_accessor."),
+    "alias_mount_accessor": Text("Accessor of the alias's mount."),
 }
 
 
 class IdentityEngine:
-    """Its view is the core's own part of its namespace. methods: the types of the auth methods that there are.
-    batch: makes access tokens."""
+    """Serves `identity/`. methods: the available auth method types. batch: issues OIDC access tokens."""
 
     type = "identity"
-    help = "Who the holders of tokens are: entities, their aliases, and groups."
+    help = "The identity store: entities, groups and aliases, MFA, and the OIDC provider."
 
     def __init__(self, methods: Collection[str] = (), batch: BatchTokens | None = None) -> None:
         self._provider = ProviderPaths(batch)
         self._enforcements = EnforcementPaths(methods)
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             *entities.entity_paths(),
             *alias_paths(),
@@ -54,21 +51,21 @@ class IdentityEngine:
             *self._provider.paths(),
             PathSpec(
                 "lookup/entity",
-                {Operation.UPDATE: OperationSpec(_lookup_entity, "Find an entity.", _LOOKUP, in_turn=False)},
-                "Finds an entity by its id or name, or by an alias.",
+                {Operation.UPDATE: OperationSpec(_lookup_entity, "Look up an entity.", _LOOKUP, in_turn=False)},
+                "Looks up an entity by ID, name or alias.",
             ),
             PathSpec(
                 "lookup/group",
-                {Operation.UPDATE: OperationSpec(_lookup_group, "Find a group.", _LOOKUP, in_turn=False)},
-                "Finds a group by its id or name, or by its alias.",
+                {Operation.UPDATE: OperationSpec(_lookup_group, "Look up a group.", _LOOKUP, in_turn=False)},
+                "Looks up a group by ID, name or alias.",
             ),
         )
 
 
 async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
-    """As Vault: what is not found is answered with nothing."""
+    """Look up an entity. As in Vault, the response is empty if none is found."""
     store = directory(view)
-    by, value, accessor = _asked(ctx)
+    by, value, accessor = _criterion(ctx)
     match by:
         case "id":
             entity = await store.moved(value)
@@ -83,7 +80,7 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
     store = directory(view)
-    by, value, accessor = _asked(ctx)
+    by, value, accessor = _criterion(ctx)
     match by:
         case "id":
             group = await store.group(value)
@@ -96,15 +93,15 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
     return Response() if group is None else await groups.shown(group, store, await mounts(view))
 
 
-def _asked(ctx: HandlerContext) -> tuple[str, str, str]:
-    """By what is looked up: (the member, its value, the mount's accessor)."""
+def _criterion(ctx: HandlerContext) -> tuple[str, str, str]:
+    """Return the lookup criterion: the parameter's name, its value and the mount accessor."""
     accessor = ctx.data["alias_mount_accessor"]
-    given = [(by, ctx.data[by]) for by in ("id", "name", "alias_id", "alias_name") if ctx.data.get(by)]
-    if len(given) != 1:
+    criteria = [(by, ctx.data[by]) for by in ("id", "name", "alias_id", "alias_name") if ctx.data.get(by)]
+    if len(criteria) != 1:
         raise InvalidArgument(
-            "look up by one of id, name, alias_id, or alias_name with alias_mount_accessor", field="id"
+            "specify exactly one of id, name, alias_id, or alias_name with alias_mount_accessor", field="id"
         )
-    by, value = given[0]
+    by, value = criteria[0]
     if by == "alias_name" and not accessor:
-        raise InvalidArgument("give the accessor of the alias's mount", field="alias_mount_accessor")
+        raise InvalidArgument("alias_mount_accessor is required with alias_name", field="alias_mount_accessor")
     return by, value, accessor

@@ -1,4 +1,4 @@
-"""`identity/entity`: making, changing, showing, merging and deleting entities. The meanings are Vault's."""
+"""`identity/entity`: create, read, update, merge and delete entities, as in Vault."""
 
 from __future__ import annotations
 
@@ -29,51 +29,62 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 BATCH_MAX = 100
-"""How many entities one request may delete."""
+"""The maximum number of entities in one batch delete."""
 
-_MEMBERS: Mapping[str, Field] = {
-    "metadata": fields.Notes("Strings by name, for people and for policy templates."),
-    "policies": fields.GivenPolicies("Policies that all its tokens have.", default=None),
-    "disabled": Boolean("Whether its tokens and logins are refused."),
+_FIELDS: Mapping[str, Field] = {
+    "metadata": fields.Notes("String key-value pairs, which policy templates can use."),
+    "policies": fields.GivenPolicies("Policies that apply to all of the entity's tokens.", default=None),
+    "disabled": Boolean("Disable the entity: its tokens and logins are rejected."),
 }
-_NAME: Mapping[str, Field] = {"name": fields.Name("Its name; one is made up when not given.")}
-_ID: Mapping[str, Field] = {"id": Text("Its id, to change one.")}
-_DELETE: Mapping[str, Field] = {"entity_ids": fields.Ids("Their ids.", count_max=BATCH_MAX)}
+_NAME: Mapping[str, Field] = {"name": fields.Name("Name of the entity. Generated if omitted.")}
+_ID: Mapping[str, Field] = {"id": Text("ID of an existing entity to update.")}
+_DELETE: Mapping[str, Field] = {"entity_ids": fields.Ids("IDs of the entities to delete.", count_max=BATCH_MAX)}
 _MERGE: Mapping[str, Field] = {
-    "from_entity_ids": fields.Ids("The entities that go.", count_max=MERGED_MAX),
-    "to_entity_id": Text("The entity that stays."),
-    "force": Boolean("Whether its alias stays where two are of one mount.", default=False),
-    "conflicting_alias_ids_to_keep": fields.Ids("Aliases that stay where two are of one mount.", count_max=MERGED_MAX),
+    "from_entity_ids": fields.Ids("IDs of the entities to merge and remove.", count_max=MERGED_MAX),
+    "to_entity_id": Text("ID of the entity to merge into."),
+    "force": Boolean(
+        "Where aliases of the same mount conflict, keep the alias of the entity merged into.", default=False
+    ),
+    "conflicting_alias_ids_to_keep": fields.Ids(
+        "IDs of the aliases to keep where aliases of the same mount conflict.", count_max=MERGED_MAX
+    ),
 }
 
 
 def entity_paths() -> Sequence[PathSpec]:
-    """The paths below `identity/entity`."""
+    """Return the paths below `identity/entity`."""
     return (
-        _one("entity", _write, "Make or change an entity.", {**_NAME, **_ID, **_MEMBERS}),
-        _one("entity/merge", _merge, "Make one entity of several.", _MERGE),
-        _one("entity/batch-delete", _batch_delete, "Delete entities.", _DELETE),
-        PathSpec("entity/id", listing.listing(_list_ids), "The ids of the entities."),
+        _update_path("entity", _write, "Create or update an entity.", {**_NAME, **_ID, **_FIELDS}),
+        _update_path("entity/merge", _merge, "Merge several entities into one.", _MERGE),
+        _update_path("entity/batch-delete", _batch_delete, "Delete several entities.", _DELETE),
+        PathSpec("entity/id", listing.listing(_list_ids), "The IDs of the entities."),
         PathSpec("entity/name", listing.listing(_list_names), "The names of the entities."),
-        PathSpec("entity/id/{id}", _of_one({**_NAME, **_MEMBERS}), "An entity by its id.", captures={"id": "Its id."}),
-        PathSpec("entity/name/{name}", _of_one(_MEMBERS), "An entity by its name.", captures={"name": "Its name."}),
+        PathSpec(
+            "entity/id/{id}",
+            _operations({**_NAME, **_FIELDS}),
+            "An entity, by ID.",
+            captures={"id": "ID of the entity."},
+        ),
+        PathSpec(
+            "entity/name/{name}", _operations(_FIELDS), "An entity, by name.", captures={"name": "Name of the entity."}
+        ),
     )
 
 
-def _one(pattern: str, handler: Any, help_: str, takes: Mapping[str, Field]) -> PathSpec:
-    return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, takes)}, help_)
+def _update_path(pattern: str, handler: Any, help_: str, parameters: Mapping[str, Field]) -> PathSpec:
+    return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, parameters)}, help_)
 
 
-def _of_one(takes: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
+def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
     return {
-        Operation.READ: OperationSpec(_read, "Read the entity."),
-        Operation.UPDATE: OperationSpec(_write, "Change the entity; by a name, make it.", takes),
-        Operation.DELETE: OperationSpec(_delete, "Delete the entity; its tokens are refused."),
+        Operation.READ: OperationSpec(_read, "Read an entity."),
+        Operation.UPDATE: OperationSpec(_write, "Update an entity or, by name, create it.", parameters),
+        Operation.DELETE: OperationSpec(_delete, "Delete an entity. Its tokens are rejected afterwards."),
     }
 
 
-async def _found(ctx: HandlerContext, entities: Directory) -> Entity | None:
-    """The entity that the path names. One that was merged into another is found under its old id."""
+async def _find(ctx: HandlerContext, entities: Directory) -> Entity | None:
+    """Return the entity that the path names. The ID of a merged entity resolves to the surviving entity."""
     if "id" in ctx.fields:
         return await entities.moved(ctx.fields["id"])
     return await entities.entity_named(ctx.fields["name"])
@@ -81,14 +92,14 @@ async def _found(ctx: HandlerContext, entities: Directory) -> Entity | None:
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
-    entity = await _found(ctx, entities)
+    entity = await _find(ctx, entities)
     if entity is None:
-        raise NotFound("there is no such entity: see identity/entity/id")
+        raise NotFound("no such entity: see identity/entity/id")
     return Response(data=await shown(entity, entities, await mounts(view)))
 
 
 async def shown(entity: Entity, entities: Directory, table: MountTable) -> dict[str, Any]:
-    """An entity as Vault shows it."""
+    """Return an entity in Vault's response format."""
     direct, inherited = await groups_of(entities, entity.groups)
     return {
         "id": entity.id,
@@ -108,23 +119,23 @@ async def shown(entity: Entity, entities: Directory, table: MountTable) -> dict[
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
-    named = ctx.fields.get("name") or ctx.data.get("name", "")
-    asked_id = ctx.fields.get("id") or ctx.data.get("id", "")
-    # Not by an id that was merged: a rule about the id of the one that stays would be passed by.
-    before = await entities.entity(asked_id) if asked_id else await entities.entity_named(named)
-    if before is None and asked_id:
+    requested_name = ctx.fields.get("name") or ctx.data.get("name", "")
+    requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
+    # Do not follow merged IDs: that would bypass policy rules on the surviving entity's ID.
+    before = await entities.entity(requested_id) if requested_id else await entities.entity_named(requested_name)
+    if before is None and requested_id:
         raise NotFound(
-            "there is no entity of this id; if it was merged, reading it gives the id of the one that stayed"
+            "no entity has this id; if it was merged, read it to get the ID of the entity that it was merged into"
         )
     entity = before
     if entity is None:
         id_ = new_id(ctx.random_bytes)
-        name = fields.checked_name(named) if named else made_up_name("entity", id_)
+        name = fields.checked_name(requested_name) if requested_name else made_up_name("entity", id_)
         entity = Entity(id=id_, name=name, created=ctx.now, updated=ctx.now)
     changes: dict[str, Any] = {"updated": ctx.now}
-    if before is not None and named:
-        changes["name"] = fields.checked_name(named)
-    changes |= {member: ctx.data[member] for member in _MEMBERS if ctx.data[member] is not None}
+    if before is not None and requested_name:
+        changes["name"] = fields.checked_name(requested_name)
+    changes |= {key: ctx.data[key] for key in _FIELDS if ctx.data[key] is not None}
     entity = msgspec.structs.replace(entity, **changes)
     await entities.put_entity(entity, before)
     return Response(
@@ -134,8 +145,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
-    # Not by an id that was merged: who deletes what is gone does not mean what stayed.
-    entity = await entities.entity(ctx.fields["id"]) if "id" in ctx.fields else await _found(ctx, entities)
+    # Do not follow merged IDs: deleting a merged entity must not delete the surviving one.
+    entity = await entities.entity(ctx.fields["id"]) if "id" in ctx.fields else await _find(ctx, entities)
     if entity is not None:
         entities.drop_entity(entity)
         await entities.hand_on_factors(entity.id)
@@ -144,10 +155,10 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _batch_delete(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
-    asked = ctx.data["entity_ids"]
-    if not asked:
-        raise InvalidArgument("give the ids of the entities to delete", field="entity_ids")
-    for id_ in asked:
+    entity_ids = ctx.data["entity_ids"]
+    if not entity_ids:
+        raise InvalidArgument("entity_ids is required: provide the IDs of the entities to delete", field="entity_ids")
+    for id_ in entity_ids:
         if (entity := await entities.entity(id_)) is not None:
             entities.drop_entity(entity)
             await entities.hand_on_factors(entity.id)
@@ -159,13 +170,13 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
     from_ids = ctx.data["from_entity_ids"]
     into = await entities.entity(ctx.data["to_entity_id"])
     if into is None:
-        raise InvalidArgument("there is no entity of the id to merge into", field="to_entity_id")
+        raise InvalidArgument("no entity has the ID in to_entity_id", field="to_entity_id")
     if not from_ids or into.id in from_ids:
-        raise InvalidArgument("give the ids of other entities than that to merge into", field="from_entity_ids")
+        raise InvalidArgument("from_entity_ids must not be empty or contain to_entity_id", field="from_entity_ids")
     others = [await entities.entity(id_) for id_ in from_ids]
     present = [entity for entity in others if entity is not None]
     if len(present) < len(others):
-        raise InvalidArgument("there is no entity of one of the ids", field="from_entity_ids")
+        raise InvalidArgument("one of the IDs does not belong to an entity", field="from_entity_ids")
     await merge(
         entities,
         into=into,

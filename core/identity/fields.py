@@ -1,4 +1,4 @@
-"""Members of requests about entities, aliases and groups, read and checked; and how records are shown."""
+"""Parameter types for entities, aliases and groups, and the response format of aliases."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import InvalidArgument
 
 NAME_BYTES_MAX = 256
-"""The longest name of an entity or a group, in bytes of UTF-8."""
+"""The maximum length of an entity or group name, in UTF-8 bytes."""
 
 ALIAS_NAME_BYTES_MAX = 1024
 
 
 def checked_name(text: str, field: str = "name") -> str:
-    """A name as a path may hold it. Raises InvalidArgument, naming `field`."""
+    """Return a name if it is valid as a path segment. Otherwise raise InvalidArgument for `field`."""
     if (
         not text
         or text in (".", "..")
@@ -29,7 +29,9 @@ def checked_name(text: str, field: str = "name") -> str:
         or not text.isprintable()
         or len(text.encode(errors="surrogatepass")) > NAME_BYTES_MAX
     ):
-        raise InvalidArgument(f'a name is 1 to {NAME_BYTES_MAX} bytes of printable characters without "/"', field=field)
+        raise InvalidArgument(
+            f'a name must be 1 to {NAME_BYTES_MAX} bytes of printable characters without "/"', field=field
+        )
     return text
 
 
@@ -38,23 +40,21 @@ class Name(Text):
     """The name of an entity or a group."""
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
         text = super().read(value, name)
         return checked_name(text, name) if text else text
 
 
 @dataclass(frozen=True, kw_only=True)
 class Names(Texts):
-    """Names of entities, groups or what else a path names."""
+    """A list of names, each valid as a path segment."""
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
         return tuple(checked_name(text, name) for text in super().read(value, name))
 
 
 @dataclass(frozen=True, kw_only=True)
 class Notes(Metadata):
-    """What may be noted about an entity, a group or an alias."""
+    """The metadata of an entity, a group or an alias."""
 
     bytes_max: int = 64 * (128 + 512)
     key_bytes_max: int = 128
@@ -63,42 +63,41 @@ class Notes(Metadata):
 
 @dataclass(frozen=True, kw_only=True)
 class GivenPolicies(Policies):
-    """Names of policies. The policy root is given to no entity and no group."""
+    """Policy names for an entity or a group. The root policy is not allowed."""
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
         names = super().read(value, name)
         if ROOT_POLICY in names:
-            raise InvalidArgument("the policy root is given to tokens only, not to entities and groups", field=name)
+            raise InvalidArgument(
+                "the root policy can be attached only to tokens, not to entities or groups", field=name
+            )
         return names
 
 
 @dataclass(frozen=True, kw_only=True)
 class Ids(Texts):
-    """Ids, each once."""
+    """A list of distinct IDs."""
 
     kind: ClassVar[str] = "list of ids"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
-        found = super().read(value, name)
-        if not all(map(is_id, found)):
-            raise InvalidArgument(f"{name} must be ids", field=name)
-        return found
+        ids = super().read(value, name)
+        if not all(map(is_id, ids)):
+            raise InvalidArgument(f"{name} must be a list of IDs (UUIDs)", field=name)
+        return ids
 
 
-ALIAS_NAME = Text("What the mount calls them, such as a user's name.", bytes_max=ALIAS_NAME_BYTES_MAX)
-"""Whatever an auth method calls somebody."""
+ALIAS_NAME = Text("Name of the user or group in the auth method, such as a username.", bytes_max=ALIAS_NAME_BYTES_MAX)
 
 
 def alias_data(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
-    """What a list shows of an alias."""
-    shown = alias_shown(alias, canonical_id, table)
-    return {name: shown[name] for name in ("name", "canonical_id", "mount_accessor", "mount_path", "mount_type")}
+    """Return an alias's `key_info` for a list response."""
+    full = alias_shown(alias, canonical_id, table)
+    return {name: full[name] for name in ("name", "canonical_id", "mount_accessor", "mount_path", "mount_type")}
 
 
 def alias_shown(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
-    """An alias as Vault shows it."""
+    """Return an alias in Vault's response format."""
     path, mount = mounted(table, alias.mount_accessor) or ("", None)
     return {
         "id": alias.id,
@@ -116,5 +115,5 @@ def alias_shown(alias: Alias, canonical_id: str, table: MountTable) -> dict[str,
 
 
 def mounted(table: MountTable, accessor: str) -> tuple[str, Mount] | None:
-    """The mount of an accessor: (its path, itself)."""
+    """Return the path and the entry of the mount with an accessor, or None."""
     return next(((path, mount) for path, mount in table.mounts.items() if mount.accessor == accessor), None)

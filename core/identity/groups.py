@@ -1,5 +1,4 @@
-"""`identity/group` and `identity/group-alias`: groups, who is in them, and what mounts call them. The meanings are
-Vault's."""
+"""`identity/group` and `identity/group-alias`: groups, their members and their aliases, as in Vault."""
 
 from __future__ import annotations
 
@@ -18,62 +17,71 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
-_MEMBERS: Mapping[str, Field] = {
-    "type": Text('"internal", or "external" for one that logins fill.', choices=tuple(GroupType)),
-    "metadata": fields.Notes("Strings by name, for people and for policy templates."),
-    "policies": fields.GivenPolicies("Policies that all its members have.", default=None),
-    "member_entity_ids": fields.Ids("The entities in it.", default=None, count_max=MEMBERS_MAX),
-    "member_group_ids": fields.Ids("The groups in it.", default=None, count_max=MEMBER_GROUPS_MAX),
+_FIELDS: Mapping[str, Field] = {
+    "type": Text('"internal", or "external" for a group whose membership comes from logins.', choices=tuple(GroupType)),
+    "metadata": fields.Notes("String key-value pairs, which policy templates can use."),
+    "policies": fields.GivenPolicies("Policies that apply to all members of the group.", default=None),
+    "member_entity_ids": fields.Ids("IDs of the member entities.", default=None, count_max=MEMBERS_MAX),
+    "member_group_ids": fields.Ids("IDs of the member groups.", default=None, count_max=MEMBER_GROUPS_MAX),
 }
-_NAME: Mapping[str, Field] = {"name": fields.Name("Its name; one is made up when not given.")}
-_ID: Mapping[str, Field] = {"id": Text("Its id.")}
+_NAME: Mapping[str, Field] = {"name": fields.Name("Name of the group. Generated if omitted.")}
+_ID: Mapping[str, Field] = {"id": Text("ID of the group or group alias.")}
 _ALIAS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
-    "mount_accessor": Text("Names the mount: see sys/auth."),
-    "canonical_id": Text("The external group."),
+    "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
+    "canonical_id": Text("ID of the external group that owns the alias."),
 }
 
 
 def group_paths() -> Sequence[PathSpec]:
-    """The paths below `identity/group` and `identity/group-alias`."""
+    """Return the paths below `identity/group` and `identity/group-alias`."""
     return (
         PathSpec(
             "group",
-            {Operation.UPDATE: OperationSpec(_write, "Make or change a group.", {**_NAME, **_ID, **_MEMBERS})},
-            "The groups.",
+            {Operation.UPDATE: OperationSpec(_write, "Create or update a group.", {**_NAME, **_ID, **_FIELDS})},
+            "Identity groups.",
         ),
-        PathSpec("group/id", listing.listing(_list_ids), "The ids of the groups."),
+        PathSpec("group/id", listing.listing(_list_ids), "The IDs of the groups."),
         PathSpec("group/name", listing.listing(_list_names), "The names of the groups."),
-        PathSpec("group/id/{id}", _of_one({**_NAME, **_MEMBERS}), "A group by its id.", captures={"id": "Its id."}),
-        PathSpec("group/name/{name}", _of_one(_MEMBERS), "A group by its name.", captures={"name": "Its name."}),
+        PathSpec(
+            "group/id/{id}",
+            _operations({**_NAME, **_FIELDS}),
+            "A group, by ID.",
+            captures={"id": "ID of the group or group alias."},
+        ),
+        PathSpec(
+            "group/name/{name}", _operations(_FIELDS), "A group, by name.", captures={"name": "Name of the group."}
+        ),
         PathSpec(
             "group-alias",
-            {Operation.UPDATE: OperationSpec(_write_alias, "Make or change an alias.", {**_ALIAS, **_ID})},
-            "What mounts call external groups.",
+            {Operation.UPDATE: OperationSpec(_write_alias, "Create or update a group alias.", {**_ALIAS, **_ID})},
+            "Group aliases, which map a group name in an auth method to an external group.",
         ),
-        PathSpec("group-alias/id", listing.listing(_list_aliases), "The ids of the group aliases."),
+        PathSpec("group-alias/id", listing.listing(_list_aliases), "The IDs of the group aliases."),
         PathSpec(
             "group-alias/id/{id}",
             {
-                Operation.READ: OperationSpec(_read_alias, "Read the alias."),
-                Operation.UPDATE: OperationSpec(_write_alias, "Change the alias.", _ALIAS),
-                Operation.DELETE: OperationSpec(_delete_alias, "Delete the alias; logins fill the group no more."),
+                Operation.READ: OperationSpec(_read_alias, "Read a group alias."),
+                Operation.UPDATE: OperationSpec(_write_alias, "Update a group alias.", _ALIAS),
+                Operation.DELETE: OperationSpec(
+                    _delete_alias, "Delete a group alias. Logins no longer add members to its group."
+                ),
             },
-            "A group alias by its id.",
-            captures={"id": "Its id."},
+            "A group alias, by ID.",
+            captures={"id": "ID of the group or group alias."},
         ),
     )
 
 
-def _of_one(takes: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
+def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
     return {
-        Operation.READ: OperationSpec(_read, "Read the group."),
-        Operation.UPDATE: OperationSpec(_write, "Change the group; by a name, make it.", takes),
-        Operation.DELETE: OperationSpec(_delete, "Delete the group; its members lose what it gives."),
+        Operation.READ: OperationSpec(_read, "Read a group."),
+        Operation.UPDATE: OperationSpec(_write, "Update a group or, by name, create it.", parameters),
+        Operation.DELETE: OperationSpec(_delete, "Delete a group. Its members lose its policies."),
     }
 
 
-async def _found(ctx: HandlerContext, groups: Directory) -> Group | None:
+async def _find(ctx: HandlerContext, groups: Directory) -> Group | None:
     if "id" in ctx.fields:
         return await groups.group(ctx.fields["id"])
     return await groups.group_named(ctx.fields["name"])
@@ -81,14 +89,14 @@ async def _found(ctx: HandlerContext, groups: Directory) -> Group | None:
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
-    group = await _found(ctx, groups)
+    group = await _find(ctx, groups)
     if group is None:
-        raise NotFound("there is no such group: see identity/group/id")
+        raise NotFound("no such group: see identity/group/id")
     return await shown(group, groups, await mounts(view))
 
 
 async def shown(group: Group, groups: Directory, table: MountTable) -> Response:
-    """A group as Vault shows it."""
+    """Return a group in Vault's response format."""
     return Response(
         data={
             "id": group.id,
@@ -108,28 +116,28 @@ async def shown(group: Group, groups: Directory, table: MountTable) -> Response:
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
-    named = ctx.fields.get("name") or ctx.data.get("name", "")
-    asked_id = ctx.fields.get("id") or ctx.data.get("id", "")
-    before = await groups.group(asked_id) if asked_id else await groups.group_named(named)
-    if before is None and asked_id:
-        raise NotFound("there is no group of this id: leave the id out to make one")
+    requested_name = ctx.fields.get("name") or ctx.data.get("name", "")
+    requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
+    before = await groups.group(requested_id) if requested_id else await groups.group_named(requested_name)
+    if before is None and requested_id:
+        raise NotFound("no group has this id: omit id to create a group")
     type_ = _type(ctx.data, before)
     group = before
     if group is None:
         id_ = new_id(ctx.random_bytes)
-        name = fields.checked_name(named) if named else made_up_name("group", id_)
+        name = fields.checked_name(requested_name) if requested_name else made_up_name("group", id_)
         group = Group(id=id_, name=name, type=type_, created=ctx.now, updated=ctx.now)
     changes: dict[str, Any] = {"updated": ctx.now}
-    if before is not None and named:
-        changes["name"] = fields.checked_name(named)
+    if before is not None and requested_name:
+        changes["name"] = fields.checked_name(requested_name)
     changes |= {name: ctx.data[name] for name in ("metadata", "policies") if ctx.data[name] is not None}
     group = msgspec.structs.replace(group, **changes)
     await groups.put_group(group, before)
     if ctx.data["member_group_ids"] is not None:
-        _by_operators(group, "member_group_ids")
+        _require_internal(group, "member_group_ids")
         await set_member_groups(groups, group, ctx.data["member_group_ids"])
     if ctx.data["member_entity_ids"] is not None:
-        _by_operators(group, "member_entity_ids")
+        _require_internal(group, "member_entity_ids")
         await _set_members(groups, group, ctx.data["member_entity_ids"])
     return Response(data={"id": group.id, "name": group.name})
 
@@ -139,28 +147,30 @@ def _type(data: Mapping[str, Any], before: Group | None) -> GroupType:
         return GroupType.INTERNAL if before is None else before.type
     type_ = GroupType(data["type"])
     if before is not None and before.type is not type_:
-        raise InvalidArgument("the type of a group cannot be changed: make another group", field="type")
+        raise InvalidArgument("the type of a group cannot be changed: create a new group", field="type")
     return type_
 
 
-def _by_operators(group: Group, member: str) -> None:
+def _require_internal(group: Group, member: str) -> None:
     if group.type is GroupType.EXTERNAL:
-        raise InvalidArgument("the members of an external group come of logins, not of requests", field=member)
+        raise InvalidArgument(
+            "the members of an external group come from logins and cannot be set directly", field=member
+        )
 
 
 async def _set_members(groups: Directory, group: Group, ids: Sequence[str]) -> None:
-    """Have a group hold some entities and no others. An id that was merged stands for the entity that stayed."""
-    wanted: set[str] = set()
+    """Replace a group's member entities. The ID of a merged entity resolves to the surviving entity."""
+    member_ids: set[str] = set()
     for id_ in ids:
         entity = await groups.moved(id_)
         if entity is None:
-            raise InvalidArgument("there is no entity of one of the ids", field="member_entity_ids")
-        wanted.add(entity.id)
+            raise InvalidArgument("one of the IDs does not belong to an entity", field="member_entity_ids")
+        member_ids.add(entity.id)
         joined = await with_groups(groups, entity, join=[group.id] if group.id not in entity.groups else [], leave=())
         if joined != entity:
             await groups.put_entity(joined, entity)
     for id_ in await groups.members(group.id, limit=2 * MEMBERS_MAX):
-        if id_ not in wanted:
+        if id_ not in member_ids:
             entity = await groups.entity(id_)
             if entity is not None and group.id in entity.groups:
                 await groups.put_entity(await with_groups(groups, entity, join=(), leave=[group.id]), entity)
@@ -170,11 +180,11 @@ async def _set_members(groups: Directory, group: Group, ids: Sequence[str]) -> N
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
-    group = await _found(ctx, groups)
+    group = await _find(ctx, groups)
     if group is not None:
         await leave_all(groups, group)
         await groups.drop_group(group)
-        if group.type is GroupType.EXTERNAL:  # logins may be adding to it at this moment
+        if group.type is GroupType.EXTERNAL:  # logins may be adding members concurrently
             await drop_later(ctx, view, f"member/{group.id}")
         else:
             groups.drop_members(group.id, await groups.members(group.id, limit=2 * MEMBERS_MAX))
@@ -209,7 +219,7 @@ async def _list_names(ctx: HandlerContext, view: StorageView) -> Response:
 async def _read_alias(ctx: HandlerContext, view: StorageView) -> Response:
     group = await directory(view).group_of_alias_id(ctx.fields["id"])
     if group is None or group.alias is None:
-        raise NotFound("there is no such group alias: see identity/group-alias/id")
+        raise NotFound("no such group alias: see identity/group-alias/id")
     return Response(data=fields.alias_shown(group.alias, group.id, await mounts(view)))
 
 
@@ -218,29 +228,29 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     id_ = ctx.fields.get("id") or ctx.data.get("id", "")
     name, accessor = ctx.data["name"], ctx.data["mount_accessor"]
     if not id_ and not (name and accessor):
-        raise InvalidArgument("give the name and the accessor of the mount", field="mount_accessor" if name else "name")
-    holder = await groups.group_of_alias_id(id_) if id_ else await groups.group_of_alias(accessor, name)
-    if id_ and holder is None:
-        raise NotFound("there is no group alias of this id: leave the id out to make one")
+        raise InvalidArgument("name and mount_accessor are required", field="mount_accessor" if name else "name")
+    owner = await groups.group_of_alias_id(id_) if id_ else await groups.group_of_alias(accessor, name)
+    if id_ and owner is None:
+        raise NotFound("no group alias has this id: omit id to create an alias")
     if accessor and fields.mounted(await mounts(view), accessor) is None:
         raise InvalidArgument("no mount has this accessor: see sys/auth", field="mount_accessor")
     canonical_id = ctx.data["canonical_id"]
-    target = await groups.group(canonical_id) if canonical_id else holder
+    target = await groups.group(canonical_id) if canonical_id else owner
     if target is None:
-        raise InvalidArgument("give the id of an external group", field="canonical_id")
+        raise InvalidArgument("canonical_id must be the ID of an external group", field="canonical_id")
     if target.type is not GroupType.EXTERNAL:
-        raise InvalidArgument("an internal group has no alias: make an external one", field="canonical_id")
-    known = None if holder is None else holder.alias
-    if target.alias is not None and (known is None or target.alias.id != known.id):
-        raise AlreadyExists("the group has an alias: change or delete that one first")
-    alias = known or Alias(
+        raise InvalidArgument("an internal group cannot have an alias: create an external group", field="canonical_id")
+    existing = None if owner is None else owner.alias
+    if target.alias is not None and (existing is None or target.alias.id != existing.id):
+        raise AlreadyExists("the group already has an alias: update or delete that alias first")
+    alias = existing or Alias(
         id=new_id(ctx.random_bytes), name=name, mount_accessor=accessor, created=ctx.now, updated=ctx.now
     )
     alias = msgspec.structs.replace(
         alias, name=name or alias.name, mount_accessor=accessor or alias.mount_accessor, updated=ctx.now
     )
-    if holder is not None and holder.id != target.id:
-        await groups.put_group(msgspec.structs.replace(holder, alias=None, updated=ctx.now), holder)
+    if owner is not None and owner.id != target.id:
+        await groups.put_group(msgspec.structs.replace(owner, alias=None, updated=ctx.now), owner)
     await groups.put_group(msgspec.structs.replace(target, alias=alias, updated=ctx.now), target)
     return Response(data={"id": alias.id, "canonical_id": target.id})
 

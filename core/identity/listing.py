@@ -1,4 +1,4 @@
-"""Lists of the identity store, in the form that Vault returns them."""
+"""List responses of the identity store, in Vault's format."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ T = TypeVar("T")
 
 
 def listing(handler: Handler) -> dict[Operation, OperationSpec]:
-    """The operations of a path that lists."""
-    return {Operation.LIST: OperationSpec(handler, "List them.", PAGING)}
+    """Return the operations of a list path."""
+    return {Operation.LIST: OperationSpec(handler, "List the keys.", PAGING)}
 
 
 async def by_id(
@@ -27,17 +27,22 @@ async def by_id(
     info: Callable[[str, T], Mapping[str, Any]],
     what: str,
 ) -> Response:
-    """List ids with their `key_info`. kind: the part of the store. find: loads the record of an id. Raises NotFound,
-    naming `what`, if there are none."""
+    """List IDs with their `key_info`. Raises NotFound, naming `what`, if there are none.
+
+    kind: the prefix in the store. find: loads the record for an ID.
+    """
     page = await select_page(ctx, lambda after: store.scan(kind, after))
-    found = {id_: info(id_, record) async for id_ in paced(page.keys) if (record := await find(id_)) is not None}
-    return _respond(ctx, page, {"keys": list(found), "key_info": found}, what)
+    key_info = {id_: info(id_, record) async for id_ in paced(page.keys) if (record := await find(id_)) is not None}
+    return _respond(ctx, page, {"keys": list(key_info), "key_info": key_info}, what)
 
 
 async def by_name(
     ctx: HandlerContext, store: Directory, kind: str, *, find: Callable[[str], Awaitable[str | None]], what: str
 ) -> Response:
-    """List names. kind: their index. find: the name of an id, in its original case. Raises NotFound as `by_id`."""
+    """List names. Raises NotFound like `by_id`. kind: the name index.
+
+    find: returns an ID's name in its original case.
+    """
 
     async def names(after: str) -> AsyncGenerator[str, None]:
         async for key in store.scan(kind, after.lower()):

@@ -1,4 +1,4 @@
-"""From a login to an entity: the one that the mount knows under this name, or a new one."""
+"""Resolves a login to its entity, creating the entity and its alias at the first login."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from holdfast.proto.errors import PermissionDenied
 log = structlog.stdlib.get_logger(__name__)
 
 GROUP_ALIASES_MAX = 1000
-"""How many names of groups a login may bring; those beyond are not looked at."""
+"""The maximum number of group names that are read from a login. The rest are ignored."""
 
 
 async def entity_of_login(
@@ -31,20 +31,25 @@ async def entity_of_login(
     groups: Sequence[str] | None = None,
     other_names: Sequence[str] = (),
 ) -> str:
-    """The id of the entity that logs in; made when the mount has not known the name.
+    """Return the ID of a login's entity, creating the entity if the alias is new. Writes only what has changed.
 
-    view: the identity store of the mount's namespace. metadata: what the auth method says of the name; kept with the
-    alias. groups: names by which the mount knows external groups that the entity is in; None leaves its groups alone.
+    view: the identity store of the mount's namespace.
+    metadata: the auth method's metadata, stored on the alias.
+    groups: the login's external group names; None leaves the entity's groups unchanged.
     other_names: see `Login.other_aliases`.
-    Raises PermissionDenied when an entity of any of the names is disabled. Writes nothing when nothing has changed."""
+
+    Raises PermissionDenied if the entity of any of the names is disabled.
+    """
     directory = Directory(view)
     entities = await entities_of_aliases(directory, mount_accessor, (name, *other_names))
-    if any(one.disabled for one in entities):
-        raise PermissionDenied("the entity of this login is disabled: ask for it to be enabled (identity/entity)")
+    if any(candidate.disabled for candidate in entities):
+        raise PermissionDenied("the entity of this login is disabled: ask an operator to enable it (identity/entity)")
     if len(entities) > 1:
-        log.warning("login_has_several_entities", used=entities[0].id, others=[one.id for one in entities[1:]])
-    found = entities[0] if entities else None
-    if found is None:
+        log.warning(
+            "login_has_several_entities", used=entities[0].id, others=[candidate.id for candidate in entities[1:]]
+        )
+    existing = entities[0] if entities else None
+    if existing is None:
         id_ = new_id(random_bytes)
         alias = Alias(
             id=new_id(random_bytes),
@@ -56,11 +61,11 @@ async def entity_of_login(
         )
         entity = Entity(id=id_, name=made_up_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:
-        entity = _updated(found, mount_accessor, name, dict(metadata), now)
+        entity = _with_updated_alias(existing, mount_accessor, name, dict(metadata), now)
     if groups is not None:
-        entity = await _in_groups(directory, entity, mount_accessor, groups)
-    if entity != found:
-        await directory.put_entity(entity, found)
+        entity = await _with_external_groups(directory, entity, mount_accessor, groups)
+    if entity != existing:
+        await directory.put_entity(entity, existing)
     return entity.id
 
 
@@ -70,17 +75,17 @@ async def entities_of_aliases(directory: Directory, mount_accessor: str, names: 
 
 
 async def refresh_groups(view: StorageView, entity_id: str, mount_accessor: str, groups: Sequence[str]) -> None:
-    """Put an entity into the external groups that a mount says it is in and out of its others, as at a renewal."""
+    """Set an entity's membership in a mount's external groups, as at a token renewal."""
     directory = Directory(view)
-    found = await directory.moved(entity_id)
-    if found is not None:
-        entity = await _in_groups(directory, found, mount_accessor, groups)
-        if entity != found:
-            await directory.put_entity(entity, found)
+    existing = await directory.moved(entity_id)
+    if existing is not None:
+        entity = await _with_external_groups(directory, existing, mount_accessor, groups)
+        if entity != existing:
+            await directory.put_entity(entity, existing)
 
 
-def _updated(entity: Entity, accessor: str, name: str, metadata: dict[str, str], now: datetime) -> Entity:
-    """The entity with what the auth method says at this login."""
+def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict[str, str], now: datetime) -> Entity:
+    """Return the entity with its alias updated from this login."""
     aliases = tuple(
         msgspec.structs.replace(alias, name=name, metadata=metadata, updated=now)
         if alias.mount_accessor == accessor and (alias.name, alias.metadata) != (name, metadata)
@@ -90,8 +95,8 @@ def _updated(entity: Entity, accessor: str, name: str, metadata: dict[str, str],
     return msgspec.structs.replace(entity, aliases=aliases)
 
 
-async def _in_groups(directory: Directory, entity: Entity, accessor: str, names: Sequence[str]) -> Entity:
-    wanted = [
+async def _with_external_groups(directory: Directory, entity: Entity, accessor: str, names: Sequence[str]) -> Entity:
+    login_groups = [
         group.id
         for group in [await directory.group_of_alias(accessor, name) for name in names[:GROUP_ALIASES_MAX]]
         if group is not None
@@ -105,6 +110,6 @@ async def _in_groups(directory: Directory, entity: Entity, accessor: str, names:
     return await with_groups(
         directory,
         entity,
-        join=[id_ for id_ in wanted if id_ not in entity.groups],
-        leave=[id_ for id_ in of_mount if id_ not in wanted],
+        join=[id_ for id_ in login_groups if id_ not in entity.groups],
+        leave=[id_ for id_ in of_mount if id_ not in login_groups],
     )

@@ -1,8 +1,7 @@
-"""Merging entities: several records that turned out to be one somebody become one.
+"""Merges entities that represent the same client.
 
-The aliases, groups, policies and second factors of the others go to the one that stays; their metadata goes. A token
-keeps the id that it was made with and counts for the one that stays, at once: each merged id leads there in one step,
-also after that one was merged into yet another.
+The surviving entity receives the others' aliases, groups, policies and MFA secrets; their metadata is discarded. A
+token keeps its original entity ID, which immediately resolves to the survivor in one step, even after further merges.
 """
 
 from __future__ import annotations
@@ -27,64 +26,70 @@ async def merge(
     force: bool,
     now: datetime,
 ) -> Entity:
-    """Store the merged entity and remove the others; returns it.
+    """Store and return the merged entity, and delete the others.
 
-    keep: ids of aliases that stay where two or more are of one mount. force: where `keep` names none of them, that of
-    `into` stays, or else that of the first of the others; without it that is refused with FailedPrecondition. So is
-    merging a disabled entity into one that is not: its tokens and logins would be let in again."""
-    if not into.disabled and any(one.disabled for one in others):
+    keep: the IDs of the aliases to keep where several belong to the same mount.
+    force: resolve remaining conflicts in favor of `into`, or else of the first of `others`.
+
+    Raises FailedPrecondition for an unresolved conflict, and for merging a disabled entity into an enabled one, which
+    would re-enable its tokens and logins.
+    """
+    if not into.disabled and any(source.disabled for source in others):
         raise FailedPrecondition(
-            "one of the entities is disabled, and its tokens would count again: enable it first, or disable the one"
-            " that stays"
+            "one of the entities is disabled, and merging would re-enable its tokens: enable it first, or"
+            " disable the entity to merge into"
         )
-    merged = tuple(dict.fromkeys([*into.merged, *(id_ for one in others for id_ in (one.id, *one.merged))]))
+    merged = tuple(dict.fromkeys([*into.merged, *(id_ for source in others for id_ in (source.id, *source.merged))]))
     if len(merged) > MERGED_MAX:
         raise FailedPrecondition(f"over {MERGED_MAX} entities would have been merged into this one")
-    aliases = _united(into, others, keep, force=force)
+    aliases = _merge_aliases(into, others, keep, force=force)
     entity = msgspec.structs.replace(
         into,
         aliases=aliases,
-        policies=tuple(dict.fromkeys(policy for one in (into, *others) for policy in one.policies)),
+        policies=tuple(dict.fromkeys(policy for source in (into, *others) for policy in source.policies)),
         merged=merged,
         updated=now,
     )
-    entity = await with_groups(directory, entity, join=[id_ for one in others for id_ in one.groups], leave=())
-    for one in others:
-        directory.drop_entity(one)
-        await directory.hand_on_factors(one.id, into.id)
-    # Those merged before are written anew as well: their way led to what is removed here.
+    entity = await with_groups(directory, entity, join=[id_ for source in others for id_ in source.groups], leave=())
+    for source in others:
+        directory.drop_entity(source)
+        await directory.hand_on_factors(source.id, into.id)
+    # Earlier merged IDs are rewritten too, because they pointed to the entities deleted here.
     await directory.put_entity(entity, into)
     return entity
 
 
-def _united(into: Entity, others: Sequence[Entity], keep: Sequence[str], *, force: bool) -> tuple[Alias, ...]:
+def _merge_aliases(into: Entity, others: Sequence[Entity], keep: Sequence[str], *, force: bool) -> tuple[Alias, ...]:
     by_mount: dict[str, list[Alias]] = {}
-    for one in (into, *others):
-        for alias in one.aliases:
+    for source in (into, *others):
+        for alias in source.aliases:
             by_mount.setdefault(alias.mount_accessor, []).append(alias)
-    unknown = set(keep) - {alias.id for listed in by_mount.values() if len(listed) > 1 for alias in listed}
+    unknown = set(keep) - {alias.id for candidates in by_mount.values() if len(candidates) > 1 for alias in candidates}
     if unknown:
-        raise InvalidArgument("one of the aliases to keep is in no conflict", field="conflicting_alias_ids_to_keep")
-    aliases = [_chosen(listed, keep, force=force) for listed in by_mount.values()]
+        raise InvalidArgument(
+            "one of the aliases in conflicting_alias_ids_to_keep is not in conflict",
+            field="conflicting_alias_ids_to_keep",
+        )
+    aliases = [_choose_alias(candidates, keep, force=force) for candidates in by_mount.values()]
     if len(aliases) > ALIASES_MAX:
         raise FailedPrecondition(f"the merged entity would have over {ALIASES_MAX} aliases: remove some first")
     return tuple(aliases)
 
 
-def _chosen(listed: Sequence[Alias], keep: Sequence[str], *, force: bool) -> Alias:
-    """The alias of one mount that stays."""
-    if len(listed) == 1:
-        return listed[0]
-    named = [alias for alias in listed if alias.id in keep]
-    if len(named) > 1:
+def _choose_alias(candidates: Sequence[Alias], keep: Sequence[str], *, force: bool) -> Alias:
+    """Return the alias to keep among those of one mount."""
+    if len(candidates) == 1:
+        return candidates[0]
+    kept = [alias for alias in candidates if alias.id in keep]
+    if len(kept) > 1:
         raise InvalidArgument(
-            "an entity has one alias of a mount: keep one of those that conflict",
+            "an entity can have only one alias per mount: keep only one of the conflicting aliases",
             field="conflicting_alias_ids_to_keep",
         )
-    if not named and not force:
+    if not kept and not force:
         raise FailedPrecondition(
-            "the entities have aliases of the same mount, of which one can stay: name it in"
-            " conflicting_alias_ids_to_keep, or set force to keep that of the entity merged into",
-            details={"conflicting_alias_ids": ",".join(alias.id for alias in listed)},
+            "the entities have aliases of the same mount, and only one can be kept: list it in"
+            " conflicting_alias_ids_to_keep, or set force to keep the alias of the entity merged into",
+            details={"conflicting_alias_ids": ",".join(alias.id for alias in candidates)},
         )
-    return named[0] if named else listed[0]
+    return kept[0] if kept else candidates[0]

@@ -1,4 +1,4 @@
-"""What is stored of entities, aliases and groups, and the limits on it. The layout is in `directory.py`."""
+"""The stored entities, aliases and groups, and their limits. `directory.py` describes the storage layout."""
 
 from __future__ import annotations
 
@@ -11,27 +11,30 @@ import msgspec
 from holdfast.storage.decoding import FORMAT, decode_record
 
 ALIASES_MAX = 64
-"""How many aliases an entity may have: one a mount."""
+"""The maximum number of aliases of an entity, which has at most one per mount."""
 
 GROUPS_OF_ENTITY_MAX = 64
-"""Of how many groups an entity may be a member itself."""
+"""The maximum number of groups of which an entity is a direct member."""
 
 ANCESTORS_MAX = 32
-"""In how many groups a group may be, directly and through others. So a request reads at most 64 * 33 groups."""
+"""The maximum number of ancestors of a group. A request therefore reads at most 64 * 33 groups."""
 
 MEMBER_GROUPS_MAX = 256
-"""How many groups a group may hold, and how many may be below it in all."""
+"""The maximum number of a group's member groups, and of all its descendants."""
 
 MEMBERS_MAX = 1000
-"""How many entities an internal group may hold. External groups, which logins fill, have no such limit."""
+"""The maximum number of entities in an internal group. External groups have no such limit."""
 
 MERGED_MAX = 256
-"""How many entities may have been merged into one."""
+"""The maximum number of entities merged into one."""
 
 
 class Alias(msgspec.Struct, frozen=True, kw_only=True):
-    """Under which name a mount knows an entity or a group. metadata: what the auth method says at login.
-    custom_metadata: what an operator says."""
+    """The name of an entity or a group in an auth method.
+
+    metadata: set by the auth method at login.
+    custom_metadata: set by operators.
+    """
 
     id: str
     name: str
@@ -46,8 +49,11 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Entity(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody, however they log in. groups: the ids of the groups that it is in itself; an id whose group is gone
-    means nothing. merged: the ids of the entities that were merged into it."""
+    """A client's identity across all auth methods.
+
+    groups: the IDs of its direct groups. IDs of deleted groups are ignored.
+    merged: the IDs of the entities that were merged into it.
+    """
 
     id: str
     name: str
@@ -66,15 +72,19 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GroupType(enum.StrEnum):
-    """Who fills a group: operators, or the logins of an auth method."""
+    """Whether a group's members are set by operators or by logins."""
 
     INTERNAL = "internal"
     EXTERNAL = "external"
 
 
 class Group(msgspec.Struct, frozen=True, kw_only=True):
-    """Entities and groups that have policies in common. Which entities are in it, they say themselves. parents: the
-    groups that hold it; the other side of their `members`. alias: of an external group."""
+    """A set of entities and groups that share policies. Entity membership is stored in the entities.
+
+    members: the member groups.
+    parents: the groups that list this one in their `members`.
+    alias: only for an external group.
+    """
 
     id: str
     name: str
@@ -96,10 +106,10 @@ R = TypeVar("R", Entity, Group)
 
 
 def encode(record: Entity | Group) -> bytes:
-    """The stored form."""
+    """Return the stored form."""
     return msgspec.msgpack.encode(record)
 
 
 def decode(record: bytes, kind: type[R]) -> R:
-    """Raises Corruption."""
-    return decode_record(record, kind, "a record of the identity store")
+    """Decode a stored record. Raises Corruption."""
+    return decode_record(record, kind, "an identity store record")

@@ -1,4 +1,4 @@
-"""Calls of the engine that gave a lease, under a time limit. What it raises becomes one error without its text."""
+"""Calls the lease hooks of secrets engines with a timeout. Any failure becomes EngineFailed, without its message."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from holdfast.storage.transaction import Transaction
 
 
 class EngineFailed(Exception):
-    """The engine did not do what it was called for. Its text is the kind of what went wrong, and nothing else."""
+    """An engine's lease hook failed. The message is only the error's class or reason code."""
 
 
 class Calling:
@@ -36,34 +36,36 @@ class Calling:
         self._random_bytes = random_bytes
 
     def in_view(self, entry: LeaseEntry) -> bool:
-        """Whether the engine acts on nothing but its view when it takes back; see RevokesLeases."""
+        """Return whether the engine's revocation touches only its storage view (see RevokesLeases)."""
         engine = self._engines.get(entry.mount_type)
         if engine is None:
             return False
         return not hasattr(engine, "revoke") or getattr(engine, "revokes_in_view", False) is True
 
     def many(self, entry: LeaseEntry) -> bool:
-        """Whether the engine takes back many leases in one call; see RevokesManyLeases."""
+        """Return whether the engine supports batch revocation (see RevokesManyLeases)."""
         return hasattr(self._engines.get(entry.mount_type), "revoke_many")
 
     async def revoke_many(
         self, txn: Transaction, entries: Sequence[LeaseEntry], now: datetime
     ) -> dict[str, EngineFailed | None]:
-        """Have the engine take back leases of one mount. Returns what became of each that it got to, by its id. Raises
-        as `revoke`."""
+        """Revoke several leases of one mount. Return the result for each lease that the engine attempted, by ID.
+
+        Raises the same errors as `revoke`.
+        """
         engine: Any = self._engine(entries[0])
         contexts = [self._context(entry, now, 0) for entry in entries]
         outcomes = await self._call(engine.revoke_many, contexts, txn, entries[0])
-        return {lease_id: None if error is None else _failed(error) for lease_id, error in dict(outcomes).items()}
+        return {lease_id: None if error is None else _to_failure(error) for lease_id, error in dict(outcomes).items()}
 
     async def revoke(self, txn: Transaction, entry: LeaseEntry, now: datetime) -> None:
-        """Have the engine take back what it gave. Raises EngineFailed, and Sealed and Fatal as they come."""
+        """Revoke a lease's secret. Raises EngineFailed; Sealed and Fatal propagate unchanged."""
         revoke = getattr(self._engine(entry), "revoke", None)
         if revoke is not None:
             await self._call(revoke, self._context(entry, now, 0), txn, entry)
 
     async def renew(self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int) -> NewLease | None:
-        """Have the engine prolong what it gave; its new terms, if any. Raises as `revoke`."""
+        """Renew a lease's secret and return the new terms, if any. Raises the same errors as `revoke`."""
         renew = getattr(self._engine(entry), "renew", None)
         if renew is None:
             return None
@@ -79,7 +81,7 @@ class Calling:
         return engine
 
     def _context(self, entry: LeaseEntry, now: datetime, increment_s: int) -> LeaseContext:
-        lives_s = min(increment_s or entry.first_ttl_s, entry.longest_s(now))
+        ttl_s = min(increment_s or entry.first_ttl_s, entry.longest_s(now))
         return LeaseContext(
             lease_id=entry.id,
             private=json_codec.loads(entry.private),
@@ -88,7 +90,7 @@ class Calling:
             random_bytes=self._random_bytes,
             options=entry.options,
             increment_s=increment_s,
-            ends=now + timedelta(seconds=lives_s),
+            ends=now + timedelta(seconds=ttl_s),
         )
 
     async def _call(self, function: Any, context: Any, txn: Transaction, entry: LeaseEntry) -> Any:
@@ -99,13 +101,13 @@ class Calling:
         except (Sealed, Fatal):
             raise
         except Exception as error:  # noqa: BLE001  (whatever it is, it is the engine's failure)
-            raise _failed(error) from None
+            raise _to_failure(error) from None
 
 
-def _failed(error: Exception) -> EngineFailed:
+def _to_failure(error: Exception) -> EngineFailed:
     return EngineFailed(error.reason if isinstance(error, HoldfastError) else type(error).__name__)
 
 
 def private_bytes(lease: NewLease) -> bytes:
-    """What an engine keeps with a lease, as it is stored. Raises InvalidArgument when it is too large."""
+    """Encode an engine's private lease data. Raises InvalidArgument if it is too large."""
     return json_codec.encode(lease.private, field="lease", bytes_max=PRIVATE_BYTES_MAX, depth_max=json_codec.DEPTH_MAX)

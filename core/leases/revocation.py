@@ -1,7 +1,7 @@
-"""Taking leases back: the engine is called, and what it puts into its view and the end of the lease are one write.
+"""Revokes leases: the engine is called, and its storage changes commit together with the removal of the lease.
 
-Many leases of an engine that acts on nothing but its view end in one transaction. One that fails there is undone, and
-tried alone after the others have ended. Other engines may take back many in one call, of which each failure is noted.
+If an engine touches only its view, many leases are revoked in one transaction; a lease that fails is rolled back and
+retried individually afterwards. Other engines may revoke a batch in one call and report a result per lease.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
 
 ROOM_BYTES = MAX_BATCH_BYTES // 2
-"""A transaction that writes as much takes up no further lease."""
+"""A transaction that has written this much takes no further lease."""
 
 PROPOSE_S = 10.0
-"""How long a write of the leader's own may take, in seconds."""
+"""The timeout of the leader's own writes, in seconds."""
 
 _CONFLICTS_MAX = 8
 _CONFLICTS_MAX_TOGETHER = 3
@@ -41,15 +41,15 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class Outcomes(Protocol):
-    """Called with how revocations end."""
+    """Receives the outcomes of revocations."""
 
     def lease_revoked(self, outcome: str) -> None:
-        """A revocation was tried: "revoked", "failed", "irrevocable" or "forced"."""
+        """Count a revocation attempt: "revoked", "failed", "irrevocable" or "forced"."""
         ...
 
 
 class _Outcome(NamedTuple):
-    """What became of a lease. outcome: as Outcomes have it."""
+    """The result of one revocation attempt. outcome: a value for `Outcomes.lease_revoked`."""
 
     outcome: str
     engine: str = ""
@@ -61,7 +61,7 @@ _REVOKED = _Outcome("revoked")
 
 
 class Revoking:
-    """See the module. barrier: the open barrier; raises Sealed. engines: by type."""
+    """Revokes leases and records failures. barrier: returns the open barrier; raises Sealed. engines: by type."""
 
     def __init__(
         self,
@@ -75,62 +75,66 @@ class Revoking:
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
-        self._calling = Calling(engines, runtime.random_bytes, check_side_effects)
+        self._hooks = Calling(engines, runtime.random_bytes, check_side_effects)
         self._runtime = runtime
         self._outcomes = outcomes
 
     def together(self, entry: LeaseEntry) -> bool:
-        """Whether many leases of this one's mount may be taken back in one transaction."""
-        return self._calling.in_view(entry) or self._calling.many(entry)
+        """Return whether the leases of this entry's mount can be revoked in batches."""
+        return self._hooks.in_view(entry) or self._hooks.many(entry)
 
     async def take_back(self, ids: Sequence[str]) -> None:
-        """Have the engine take leases back, and forget them; or note that this failed. ids: of one mount; several only
-        where `together` says so. Raises what the write raises; all of it may be done again."""
-        for lease_id in ids if len(ids) == 1 else await self._together(ids):
-            await self._alone(lease_id)
+        """Revoke and delete leases, or record the failure. Raises the errors of the write; it is safe to retry.
 
-    async def _many(self, txn: Transaction, entries: Sequence[LeaseEntry], now: datetime) -> Sequence[_Outcome]:
-        """Have the engine take leases back in one call, and put into the transaction what became of them. Returns what
-        is to be said once that is committed."""
+        ids: leases of one mount; more than one only if `together` allows it.
+        """
+        for lease_id in ids if len(ids) == 1 else await self._revoke_batch(ids):
+            await self._revoke_one(lease_id)
+
+    async def _revoke_many(self, txn: Transaction, entries: Sequence[LeaseEntry], now: datetime) -> Sequence[_Outcome]:
+        """Revoke leases in one engine call and write the results to the transaction. Return the outcomes to report."""
         view, before = txn.view(LEASES_PREFIX), txn.savepoint()
         outcomes: Mapping[str, EngineFailed | None]
         try:
-            outcomes = await self._calling.revoke_many(txn, entries, now)
+            outcomes = await self._hooks.revoke_many(txn, entries, now)
         except EngineFailed as failure:
             txn.roll_back(before)
             outcomes = dict.fromkeys((entry.id for entry in entries), failure)
-        said = list[_Outcome]()
-        for turn, entry in enumerate(entries, 1):
-            await make_way(turn)
+        report = list[_Outcome]()
+        for position, entry in enumerate(entries, 1):
+            await make_way(position)
             if entry.id not in outcomes:
                 continue
             failed = outcomes[entry.id]
             if failed is None:
                 taken_back(view, entry, now)
-                said.append(_REVOKED)
+                report.append(_REVOKED)
             else:
-                said.append(self._note_failure(view, entry, str(failed), now))
-        return said
+                report.append(self._note_failure(view, entry, str(failed), now))
+        return report
 
-    async def _together(self, ids: Sequence[str]) -> Sequence[str]:
-        """Returns those that have to be tried alone. What does not fit stays marked, and is found again."""
+    async def _revoke_batch(self, ids: Sequence[str]) -> Sequence[str]:
+        """Revoke a batch and return the IDs to retry individually.
+
+        Leases that do not fit stay marked for a later scan.
+        """
         for _ in range(_CONFLICTS_MAX_TOGETHER):
             txn, now = self._transaction(), self._runtime.now()
             view = txn.view(LEASES_PREFIX)
-            failed, said, many = list[str](), list[_Outcome](), list[LeaseEntry]()
-            for turn, lease_id in enumerate(ids, 1):
+            failed, report, batch = list[str](), list[_Outcome](), list[LeaseEntry]()
+            for position, lease_id in enumerate(ids, 1):
                 if txn.written_bytes >= ROOM_BYTES:
                     break
-                await make_way(turn)
-                entry = await _to_take_back(view, lease_id, now)
+                await make_way(position)
+                entry = await _load_if_due(view, lease_id, now)
                 if entry is None:
                     continue
-                if self._calling.many(entry):
-                    many.append(entry)
+                if self._hooks.many(entry):
+                    batch.append(entry)
                     continue
                 before = txn.savepoint()
                 try:
-                    await self._calling.revoke(txn, entry, now)
+                    await self._hooks.revoke(txn, entry, now)
                     taken_back(view, entry, now)
                 except (Sealed, Fatal):
                     raise
@@ -138,62 +142,61 @@ class Revoking:
                     txn.roll_back(before)
                     failed.append(lease_id)
                     continue
-                said.append(_REVOKED)
-            if many:
-                said.extend(await self._many(txn, many, now))
+                report.append(_REVOKED)
+            if batch:
+                report.extend(await self._revoke_many(txn, batch, now))
             try:
-                committed = await self._committed(txn)
+                committed = await self._commit(txn)
             except InvalidArgument:
-                break  # they read or write too much together
+                break  # the batch is too large
             if committed:
-                self._say(said)
+                self._report(report)
                 return failed
         return ids
 
-    async def _alone(self, lease_id: str) -> None:
+    async def _revoke_one(self, lease_id: str) -> None:
         for _ in range(_CONFLICTS_MAX):
             txn, now = self._transaction(), self._runtime.now()
             view = txn.view(LEASES_PREFIX)
-            entry = await _to_take_back(view, lease_id, now)
+            entry = await _load_if_due(view, lease_id, now)
             if entry is None:
                 return
             try:
-                await self._calling.revoke(txn, entry, now)
+                await self._hooks.revoke(txn, entry, now)
                 taken_back(view, entry, now)
-                committed = await self._committed(txn)
+                committed = await self._commit(txn)
             except EngineFailed as failure:
-                await self._failed(lease_id, str(failure))
+                await self._commit_failure(lease_id, str(failure))
                 return
-            except InvalidArgument as refused:  # what the engine reads or writes does not fit into a batch
-                await self._failed(lease_id, refused.reason)
+            except InvalidArgument as refused:  # the engine's reads or writes exceed the batch limit
+                await self._commit_failure(lease_id, refused.reason)
                 return
             except HoldfastError:
                 raise
             except Exception as error:  # noqa: BLE001  (a fault of ours is a failure like any other, and tried as often)
-                await self._failed(lease_id, type(error).__name__)
+                await self._commit_failure(lease_id, type(error).__name__)
                 return
             if committed:
-                self._say([_REVOKED])
+                self._report([_REVOKED])
                 return
-        await self._failed(lease_id, "Conflict")
+        await self._commit_failure(lease_id, "Conflict")
 
-    async def _failed(self, lease_id: str, problem: str) -> None:
+    async def _commit_failure(self, lease_id: str, problem: str) -> None:
         for _ in range(_CONFLICTS_MAX):
             txn, now = self._transaction(), self._runtime.now()
             view = txn.view(LEASES_PREFIX)
-            entry = await _to_take_back(view, lease_id, now)
+            entry = await _load_if_due(view, lease_id, now)
             if entry is None:
                 return
-            said = self._note_failure(view, entry, problem, now)
-            if await self._committed(txn):
-                self._say([said])
+            report = self._note_failure(view, entry, problem, now)
+            if await self._commit(txn):
+                self._report([report])
                 return
 
     def _note_failure(self, view: StorageView, entry: LeaseEntry, problem: str, now: datetime) -> _Outcome:
-        """Put into the view that a lease could not be taken back: it is tried again, given up or, by force,
-        forgotten."""
-        share = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
-        again = retry_at(now, entry.tries + 1, share)
+        """Record a failed revocation: schedule a retry, mark the lease irrevocable or, if forced, delete it."""
+        jitter = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
+        again = retry_at(now, entry.tries + 1, jitter)
         after = expiration.failed(entry, problem, tries_max=TRIES_MAX, again=again)
         if entry.force:
             store.remove(view, entry)
@@ -202,20 +205,20 @@ class Revoking:
         outcome = "irrevocable" if after.state is LeaseState.IRREVOCABLE else "failed"
         return _Outcome(outcome, entry.mount_type, problem, after.tries)
 
-    def _say(self, outcomes: Iterable[_Outcome]) -> None:
-        """Count and log what is committed. Leases that failed together with one problem are one line."""
-        for said, count in Counter(outcomes).items():
+    def _report(self, outcomes: Iterable[_Outcome]) -> None:
+        """Count and log committed outcomes. Leases that failed together with the same error share one log line."""
+        for report, count in Counter(outcomes).items():
             for _ in range(count):
-                self._outcomes.lease_revoked(said.outcome)
-            facts = {"engine": said.engine, "problem": said.problem, "tries": said.tries, "leases": count}
-            if said.outcome == "forced":
-                log.warning("lease_forgotten", **facts)
-            elif said.outcome == "irrevocable":
-                log.error("lease_irrevocable", **facts)
-            elif said.outcome == "failed":
-                log.warning("lease_revocation_failed", **facts)
+                self._outcomes.lease_revoked(report.outcome)
+            fields = {"engine": report.engine, "problem": report.problem, "tries": report.tries, "leases": count}
+            if report.outcome == "forced":
+                log.warning("lease_forgotten", **fields)
+            elif report.outcome == "irrevocable":
+                log.error("lease_irrevocable", **fields)
+            elif report.outcome == "failed":
+                log.warning("lease_revocation_failed", **fields)
 
-    async def _committed(self, txn: Transaction) -> bool:
+    async def _commit(self, txn: Transaction) -> bool:
         if not txn.writes:
             return True
         return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=PROPOSE_S), Conflicted)
@@ -225,16 +228,16 @@ class Revoking:
 
 
 def taken_back(view: StorageView, entry: LeaseEntry, now: datetime) -> None:
-    """Forget a lease; or keep it until its act cannot take effect any more, to be taken back once more then."""
+    """Delete a revoked lease. If its side effect may still take effect, schedule a second revocation for after that."""
     if entry.acting_until is None or now >= entry.acting_until:
         store.remove(view, entry)
     else:
-        later = {"state": LeaseState.REVOKING, "due": entry.acting_until, "tries": 0, "problem": ""}
-        store.change(view, entry, msgspec.structs.replace(entry, **later))
+        changes = {"state": LeaseState.REVOKING, "due": entry.acting_until, "tries": 0, "problem": ""}
+        store.change(view, entry, msgspec.structs.replace(entry, **changes))
 
 
-async def _to_take_back(view: StorageView, lease_id: str, now: datetime) -> LeaseEntry | None:
-    """A lease, if it is to be taken back by now. One never tried is, whatever the clock said that marked it."""
+async def _load_if_due(view: StorageView, lease_id: str, now: datetime) -> LeaseEntry | None:
+    """Return a lease if its revocation is due. A first attempt is always due, whatever clock marked the lease."""
     entry = await store.load(view, lease_id)
     if entry is None or entry.state is not LeaseState.REVOKING or (entry.tries and not overdue(entry.due, now)):
         return None

@@ -1,7 +1,7 @@
-"""Evaluation against a moving state: a read until all that it saw was true at one moment, a write until what it saw is
-what it is applied to.
+"""Optimistic concurrency control: re-evaluates a read until it saw a consistent snapshot, and a write until it commits
+without a conflict.
 
-Knows no token, no mount and no engine: what is evaluated is passed in.
+The step to evaluate is passed in, so this module does not depend on tokens, mounts or engines.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from holdfast.storage.transaction import Transaction
 T = TypeVar("T")
 
 Step = Callable[[Call, Transaction], Awaitable[T]]
-"""One step of a request, evaluated in a transaction; it may be evaluated again in another one."""
+"""One step of a request, evaluated in a transaction. It may be re-evaluated in a new transaction."""
 
 
 class Reevaluate(Exception):
@@ -39,8 +39,11 @@ class Reevaluate(Exception):
 
 
 class Committer:
-    """See the module. gate: the open barrier; raises Uninitialized or Sealed. cache: notified of what consensus
-    applies."""
+    """Evaluates steps in transactions and commits their writes.
+
+    gate: returns the open barrier; raises Uninitialized or Sealed.
+    cache: the record cache, which consensus invalidates on every apply.
+    """
 
     def __init__(
         self,
@@ -58,12 +61,14 @@ class Committer:
         self._limits = limits
 
     def transaction(self) -> Transaction:
-        """A new transaction on the local state. Raises Sealed."""
+        """Begin a transaction on the local state. Raises Sealed."""
         return Transaction(self._consensus, self._gate(), self._cache)
 
     async def current(self, call: Call, evaluate: Step[T], begun: Transaction | None = None) -> T:
-        """Evaluate until everything that was read was true at one moment: neither an answer nor an error counts that
-        mixes the state before a write with the state after it. begun: a transaction to go on with at first."""
+        """Evaluate until the step has read a consistent snapshot. Results and errors from a torn read are discarded.
+
+        begun: an existing transaction for the first attempt.
+        """
         for attempt in range(self._limits.attempts_max):
             if attempt:
                 await self.pause(call, attempt)
@@ -77,14 +82,16 @@ class Committer:
             if await txn.unchanged():
                 self._gate()
                 return result
-        raise Conflict("what the request reads kept changing while it was read: try again")
+        raise Conflict("the data kept changing while it was being read: retry the request")
 
     async def evaluate_optimistically(
         self, call: Call, evaluate: Step[T], begun: Transaction | None = None
     ) -> tuple[Transaction, T]:
-        """Evaluate a write's step on the local state. A success proves itself when it is proposed. An error counts only
-        on a state that is shown to be current: this node may lead no more without knowing it. begun: a transaction to
-        go on with, if all that it has read stands."""
+        """Evaluate a write step on the local state.
+
+        A success is validated when it is proposed. An error is re-evaluated after a read barrier, because this node may
+        have lost leadership without knowing it. begun: a transaction to continue, if its reads are still valid.
+        """
         if begun is None or not (begun.undisturbed or await begun.unchanged()):
             begun = self.transaction()
         try:
@@ -100,7 +107,7 @@ class Committer:
         return await self.up_to_date(call, again)
 
     async def up_to_date(self, call: Call, evaluate: Step[T]) -> T:
-        """As `current`, on a state that is shown to hold all that was acknowledged before."""
+        """Like `current`, but after a read barrier, so that all acknowledged writes are visible."""
         await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self.current(call, evaluate)
 
@@ -111,9 +118,11 @@ class Committer:
         begun: Transaction | None = None,
         admit: Step[object] | None = None,
     ) -> Response:
-        """Evaluate and propose until a proposal does not conflict. begun: see `evaluate_optimistically`. admit: what
-        allowed the request, for one whose answer is recorded: no proposal shows that it is allowed still. Raises
-        Conflict after `attempts_max`."""
+        """Evaluate and propose until a proposal does not conflict. Raises Conflict after `attempts_max` attempts.
+
+        begun: a transaction to continue, if its reads are still valid.
+        admit: re-authorizes a retry before its recorded response is returned, since no proposal validates that case.
+        """
         for attempt in range(self._limits.attempts_max):
             if attempt:
                 await self.pause(call, attempt)
@@ -123,14 +132,17 @@ class Committer:
                 continue
             if response is not None:
                 return response
-        raise Conflict("concurrent writes kept winning: try again, or write to this object from fewer places at once")
+        raise Conflict(
+            "the write kept conflicting with concurrent writes: retry, or reduce concurrent writes to this object"
+        )
 
     async def _attempt(
         self, call: Call, evaluate: Step[Response], begun: Transaction | None, admit: Step[object] | None
     ) -> Response | None:
-        """One evaluation and its proposal; None when another write came in between.
+        """Evaluate and propose once. Return None on a conflict.
 
-        A write that changes nothing is proposed as well: only that proves that what it saw was current."""
+        A write that changes nothing is proposed too, because only that proves that its reads were current.
+        """
         recorder = None if call.request.request_id is None else call.recorder(self._gate())
         if recorder is not None and (known := await self._consensus.duplicate_of(recorder.key)) is not None:
             if admit is not None:
@@ -144,26 +156,27 @@ class Committer:
                 return None  # an earlier attempt was applied during the evaluation, and caused the error
             raise
         self._gate()
-        # An answer that waits for something outside is recorded when that is done, and an action is done once.
-        later = call.intent is not None or response.granted
-        record = None if recorder is None or later else await recorder.record(response)
+        # A side effect's response is recorded after it has run, and an approved action has its own deduplication.
+        deferred = call.intent is not None or response.granted
+        record = None if recorder is None or deferred else await recorder.record(response)
         relied_on = txn.relied_on
         if relied_on is None:
-            return None  # it changed while this was evaluated
+            return None  # a cached record changed during evaluation
         settled_at = self._consensus.settled(relied_on)
         batch = txn.batch(record, settled=settled_at is not None)
         match await self._propose(call, batch if recorder is None else recorder.fit(batch), settled_at):
             case Applied():
                 return response
             case Duplicate(recorded):
-                assert recorder is not None, "only a request with an id has a duplicate"
-                call.trail.made = call.intent = None  # the answer is that of the first attempt
+                assert recorder is not None, "only a request with an id can be a duplicate"
+                call.trail.made = call.intent = None  # return the first attempt's response
                 return await recorder.open(recorded)
             case Conflicted():
                 return None
 
     async def commit_change(self, call: Call, change: Step[None]) -> None:
-        """As `commit`, for what is done beside the request itself: no request id, no answer, errors are final."""
+        """Like `commit`, for an auxiliary change: there is no request id or response, and errors are not
+        re-evaluated."""
         for attempt in range(self._limits.attempts_max):
             if attempt:
                 await self.pause(call, attempt)
@@ -171,13 +184,13 @@ class Committer:
             await change(call, txn)
             if not isinstance(await self._propose(call, txn.batch()), Conflicted):
                 return
-        raise Conflict("concurrent uses of the token kept winning: try again")
+        raise Conflict("the request kept conflicting with concurrent uses of the token: retry the request")
 
     async def pause(self, call: Call, attempt: int) -> None:
-        """Exponential back-off with full jitter, never past the deadline."""
+        """Sleep for an exponential backoff with full jitter, never past the deadline."""
         ceiling = min(self._limits.pause_s_max, self._limits.pause_s_min * 2 ** min(attempt, 16))
-        share = int.from_bytes(self._runtime.random_bytes(4), "big") / 2**32
-        await asyncio.sleep(min(ceiling * share, call.deadline.remaining_s()))
+        jitter = int.from_bytes(self._runtime.random_bytes(4), "big") / 2**32
+        await asyncio.sleep(min(ceiling * jitter, call.deadline.remaining_s()))
 
     async def _propose(self, call: Call, batch: Batch, settled_at: int | None = None) -> Outcome:
         timeout_s = call.deadline.remaining_s()

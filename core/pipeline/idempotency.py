@@ -1,12 +1,10 @@
-"""Exactly-once writes: a request id names a write, or a read that gives a lease, and the state machine remembers what
-was answered to it.
+"""Idempotent writes: the state machine records the response under the request id of a write or of a leased read.
 
-The record kept under an id binds the answer to what was asked, so that an id used again for something else is refused
-instead of being answered with something else's answer. The record is an envelope with the associated data
-"request:" + key: it opens under its own id only.
+The record includes a fingerprint of the request, so reusing an id for a different request is rejected. It is encrypted
+with the associated data "request:" + key and can therefore be decrypted only under its own id.
 
-How long: records live 120 s of cluster time. A retry is taken up to 60 s after the first attempt, and nothing is
-proposed later than 90 s after it, which leaves 30 s for clocks that run at different speeds.
+Records are retained for 120 s of cluster time. A retry is accepted up to 60 s after the first attempt, and nothing is
+proposed later than 90 s after it, which leaves 30 s for clock drift.
 """
 
 from __future__ import annotations
@@ -30,10 +28,10 @@ CLIENT_BYTES = 16
 SEQUENCE_MAX = 2**63 - 1
 
 RETRY_AGE_MS_MAX = 60_000
-"""How old a retry may be, in milliseconds since the first attempt."""
+"""The maximum age of a retry, in milliseconds since the first attempt."""
 
 PROPOSE_AGE_MS_MAX = 90_000
-"""How long after its first attempt a request may still be proposed, in milliseconds."""
+"""The maximum age at which a request may be proposed, in milliseconds since the first attempt."""
 
 _FORMAT = 2
 
@@ -43,7 +41,7 @@ _NOT_RECORDED = Response(
     warnings=("the write took effect, but its response was lost and was too large to record: do not repeat the write",)
 )
 
-_DAMAGED = "a request record does not parse: restore this node from its peers"
+_DAMAGED = "a request record is corrupt: restore this node from its peers"
 
 
 class _Recorded(msgspec.Struct, frozen=True, array_like=True):
@@ -53,23 +51,25 @@ class _Recorded(msgspec.Struct, frozen=True, array_like=True):
 
 
 def check(request_id: RequestId) -> None:
-    """Raise InvalidArgument for a malformed id and FailedPrecondition for a retry that comes too late."""
+    """Raise InvalidArgument for a malformed id and FailedPrecondition for a retry that is too old."""
     if len(request_id.client) != CLIENT_BYTES:
-        raise InvalidArgument(f"a request id's client is {CLIENT_BYTES} bytes", field="request_id")
+        raise InvalidArgument(f"request_id.client must be {CLIENT_BYTES} bytes long", field="request_id")
     if not 0 <= request_id.sequence <= SEQUENCE_MAX:
-        raise InvalidArgument(f"a request id's sequence is 0 to {SEQUENCE_MAX}", field="request_id")
+        raise InvalidArgument(f"request_id.sequence must be between 0 and {SEQUENCE_MAX}", field="request_id")
     if request_id.age_ms < 0:
-        raise InvalidArgument("a request id's age is not negative", field="request_id")
+        raise InvalidArgument("request_id.age_ms must not be negative", field="request_id")
     if request_id.age_ms > RETRY_AGE_MS_MAX:
         raise FailedPrecondition(
-            f"the first attempt was over {RETRY_AGE_MS_MAX // 1000} s ago, so whether it took effect may be forgotten: "
-            "look whether it did, then send it under a new request id"
+            f"the first attempt was over {RETRY_AGE_MS_MAX // 1000} s ago, so its outcome may no longer be"
+            " recorded: check whether it took effect, then send it with a new request id"
         )
 
 
 def start_deadline(request_id: RequestId | None, timeout_s: float) -> Deadline:
-    """The deadline of a request that is about to wait in a queue. Its age does not grow there, so the time that is left
-    afterwards must become its timeout. Raises as `check`."""
+    """Return the deadline of a request that is about to be queued. Raises the same errors as `check`.
+
+    The id's age does not advance in the queue, so the caller must use the remaining time as the new timeout.
+    """
     if request_id is None:
         return Deadline(timeout_s)
     check(request_id)
@@ -77,19 +77,20 @@ def start_deadline(request_id: RequestId | None, timeout_s: float) -> Deadline:
 
 
 def aged(request_id: RequestId, waited_s: float) -> RequestId:
-    """As old as it is if it has waited so long before it was read. Raises Unavailable when it may be too old then."""
+    """Add the time that a request may have waited unread to its age. Raises Unavailable if it is then too old."""
     if not waited_s:
         return request_id
     age_ms = request_id.age_ms + round(waited_s * 1000)
     if age_ms > RETRY_AGE_MS_MAX:
         raise Unavailable(
-            f"this node stood still for {waited_s:.0f} s, and the request may have waited here as long: send it again"
+            f"this node was suspended for {waited_s:.0f} s, so the request may be too old to apply safely:"
+            " send it again"
         )
     return msgspec.structs.replace(request_id, age_ms=age_ms)
 
 
 def fingerprint(request: Request) -> bytes:
-    """What was asked, by whom, as 32 bytes."""
+    """Return a 32-byte hash of the request's content and token."""
     digest = hashlib.sha256()
     for part in (request.operation.value.encode(), request.path.encode(), request.token.encode(errors="surrogatepass")):
         digest.update(len(part).to_bytes(8, "big") + part)
@@ -104,7 +105,7 @@ def fingerprint(request: Request) -> bytes:
 
 
 class Recorder:
-    """The record of one request id. print_: the fingerprint of the request at hand."""
+    """Encodes and decodes the record of one request id. print_: the fingerprint of the current request."""
 
     def __init__(self, barrier: Barrier, request_id: RequestId, print_: bytes) -> None:
         self.key = barrier.request_key(request_id.client + request_id.sequence.to_bytes(8, "big"))
@@ -128,30 +129,32 @@ class Recorder:
         return msgspec.structs.replace(batch, request=self._encrypt(response_codec.encode(_NOT_RECORDED)))
 
     async def open(self, recorded: bytes) -> Response:
-        """The answer given the first time.
+        """Return the response of the first attempt.
 
-        Raises InvalidArgument when the id was used for another request, Corruption when the record does not open."""
+        Raises InvalidArgument if the id was used for a different request, and Corruption if the record is unreadable.
+        """
         try:
-            found = msgspec.msgpack.decode(await self._opened(recorded), type=_Recorded)
+            record = msgspec.msgpack.decode(await self._decrypt(recorded), type=_Recorded)
         except MALFORMED:
             raise Corruption(_DAMAGED) from None
-        if found.format != _FORMAT:
+        if record.format != _FORMAT:
             raise Corruption(
-                f"a request record has format {found.format}, this build reads {_FORMAT}: upgrade the node"
+                f"a request record has format {record.format}, but this version reads format {_FORMAT}: upgrade the node"
             )
-        if found.fingerprint != self._fingerprint:
+        if record.fingerprint != self._fingerprint:
             raise InvalidArgument(
-                "the request id was used for another request: use an id for one request only", field="request_id"
+                "the request id was already used for a different request: use a new id for each request",
+                field="request_id",
             )
         try:
-            response = await response_codec.decode_async(found.answer)
+            response = await response_codec.decode_async(record.answer)
         except response_codec.UnknownForm:
             raise Corruption(_DAMAGED) from None
         if response.warnings == _NOT_RECORDED.warnings:
             raise OutcomeUnknown(_NOT_RECORDED.warnings[0])
         return response
 
-    async def _opened(self, recorded: bytes) -> bytes:
+    async def _decrypt(self, recorded: bytes) -> bytes:
         while True:
             try:
                 return self._barrier.decrypt(self._associated, recorded)

@@ -1,6 +1,7 @@
-"""What a handler asks the core to do with its answer, done in the request's own transaction, in this order: a token is
-made of a login, a lease is registered, what is to be done outside is noted, and what is to be kept wrapped is. What
-leaves here asks for nothing more: callers see a lease's id, or the token that the answer is kept under.
+"""Turns a handler's response into the client's response, in the request's own transaction.
+
+The steps are: issue the token of a login, register the lease, record the intent of a side effect, and wrap the
+response.
 """
 
 from __future__ import annotations
@@ -36,40 +37,42 @@ from holdfast.core.wrapping import wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 from holdfast.storage.transaction import Transaction
 
-# A new lease, in the transaction of the request whose answer asked for it: both are there, or neither.
+# A lease is stored in the transaction of the request that created it, so both commit or neither does.
 
 REF_BYTES = 18
-"""How many random bytes name a lease."""
+"""The number of random bytes in a lease id."""
 
 
 async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, acting: bool = False) -> LeaseEntry:
-    """Store the lease that an answer asks for. acting: what it is for has yet to be made, so that it ends soon unless
-    that is confirmed.
+    """Store the lease that a response requests.
 
-    Raises FailedPrecondition for an engine that is always mounted, and Unauthenticated when the token has ended."""
+    acting: the secret has yet to be created by a side effect, so the lease expires soon unless it is confirmed.
+
+    Raises FailedPrecondition for a system mount, and Unauthenticated if the token is no longer valid.
+    """
     ctx, route, mount = admitted.context, admitted.route, admitted.route.mount
     if mount is None or mount.kind is not Kind.SECRET:
-        raise FailedPrecondition("only secret engines that can be enabled and disabled give leases")
-    longest = longest_s(lease.max_ttl_s, mount.config.max_lease_ttl_s, ctx.longest_ttl_s)
-    ttl_s = max(1, lifetime_s(lease.ttl_s, mount.config.default_lease_ttl_s or longest, longest))
+        raise FailedPrecondition("only mounted secrets engines can issue leases")
+    max_ttl_s = longest_s(lease.max_ttl_s, mount.config.max_lease_ttl_s, ctx.longest_ttl_s)
+    ttl_s = max(1, lifetime_s(lease.ttl_s, mount.config.default_lease_ttl_s or max_ttl_s, max_ttl_s))
     tokens = tokens_prefix(admitted.known.scope)
     holder = admitted.known.entry
-    # A token that is not stored ends by its own time, and with the stored one that it was made with, if any.
+    # A batch token expires at its own expiry time, or with its parent token if it has one.
     token = admitted.known.hash or ("" if holder.orphan else holder.parent)
     own_end, own_mount = (None, "") if admitted.known.hash else (holder.expires, holder.mount)
     ends = own_end
     if token:
-        found = await standing(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
-        if found is None:
-            raise Unauthenticated("the token is not valid any more: log in again and send the new token")
-        ends = earlier(own_end, found.ends)
+        lineage = await standing(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
+        if lineage is None:
+            raise Unauthenticated("the token is no longer valid: log in again and send the new token")
+        ends = earlier(own_end, lineage.ends)
     name = base64.urlsafe_b64encode(ctx.random_bytes(REF_BYTES)).decode()
     entry = LeaseEntry(
         id=f"{ctx.scope.path}{route.mount_path}{route.path}/{name}",
         issued=ctx.now,
         ttl_s=min(ttl_s, CONFIRMED_S) if acting else ttl_s,
         first_ttl_s=ttl_s,
-        max_ttl_s=longest,
+        max_ttl_s=max_ttl_s,
         due=ctx.now,
         mount=mount.uuid,
         mount_type=mount.type,
@@ -90,8 +93,10 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
 
 
 def as_lenient(call: Call, response: Response) -> Response:
-    """The answer to a lenient request: with a warning of members that were left out, and the mount's type. What came
-    from another node has them."""
+    """Add the mount type and the warning about ignored parameters to the response of a lenient request.
+
+    A response from another node already has both.
+    """
     if not call.request.lenient or not call.mount_type or response.mount_type:
         return response
     return msgspec.structs.replace(
@@ -100,12 +105,12 @@ def as_lenient(call: Call, response: Response) -> Response:
 
 
 def ignoring(names: tuple[str, ...]) -> tuple[str, ...]:
-    """The warning of members that were left out, in Vault's words; none where none were."""
+    """Return Vault's warning about ignored parameters, or nothing if there are none."""
     return (f"Endpoint ignored these unrecognized parameters: [{' '.join(sorted(names))}]",) if names else ()
 
 
 class Postprocessor:
-    """See the module. batch: makes batch tokens."""
+    """Processes the login, lease, side effect and wrapping of a response. batch: issues batch tokens."""
 
     def __init__(self, batch: BatchTokens, quotas: LeaseQuotas, acting: Acting, runtime: Runtime) -> None:
         self._batch = batch
@@ -114,14 +119,14 @@ class Postprocessor:
         self._runtime = runtime
 
     async def finish(self, txn: Transaction, call: Call, admitted: Admitted, response: Response) -> Response:
-        """The answer as callers see it. Raises what refuses it; nothing of the request has happened then."""
+        """Return the response for the client. If this raises, the request has no effect."""
         request, act, entry = call.request, response.act, None
         if response.login is not None:
-            response = await self._logged_in(txn, call, admitted, response, response.login)
+            response = await self._complete_login(txn, call, admitted, response, response.login)
             if response.refusal or not (response.auth or {}).get("client_token"):
-                return response  # which holds nothing to be wrapped: there is no token yet
+                return response  # no token yet, so nothing to wrap
         if response.lease is not None:
-            await self._let_in(call, admitted)
+            await self._reserve_lease(call, admitted)
             entry = await register(txn, admitted, response.lease, acting=act is not None)
             response = msgspec.structs.replace(
                 response,
@@ -134,48 +139,49 @@ class Postprocessor:
         if act is not None:
             response = msgspec.structs.replace(response, act=None)
             call.intent = self._acting.intended(act, admitted, entry)
-        answered = response.data is not None or response.auth is not None or response.raw is not None
-        if request.wrap_ttl_s and answered and response.wrap_info is None:
-            if call.open and response.auth is None:  # anybody could ask without end, and have as much stored
+        has_content = response.data is not None or response.auth is not None or response.raw is not None
+        if request.wrap_ttl_s and has_content and response.wrap_info is None:
+            if call.open and response.auth is None:  # would let any client fill the storage
                 raise InvalidArgument(
-                    "an answer that needs no token is not kept wrapped, unless it is a login: ask for it as it is",
+                    "responses of unauthenticated endpoints cannot be wrapped, except logins: send the"
+                    " request without a wrap TTL",
                     field="wrap_ttl",
                 )
             if call.intent is None:
-                return await self._wrapped(txn, response, call, admitted)
-            # What is to be done outside may have something to add.
-            wrap = partial(self._wrapped, call=call, admitted=admitted)
+                return await self._wrap(txn, response, call, admitted)
+            # Wrap later, because the side effect may add fields.
+            wrap = partial(self._wrap, call=call, admitted=admitted)
             call.intent = msgspec.structs.replace(call.intent, wrap=wrap)
         return response
 
     def ended(self, call: Call) -> None:
-        """The request is over: it has committed, has not, or may yet."""
+        """Release the request's quota reservation, whether its write committed, failed or has an unknown outcome."""
         if call.reservation is not None:
             self._quotas.ended(call.reservation, given=call.committed, unknown=call.deadline.sent)
 
-    async def _let_in(self, call: Call, admitted: Admitted) -> None:
-        """Raises Overloaded when a quota allows no further lease."""
+    async def _reserve_lease(self, call: Call, admitted: Admitted) -> None:
+        """Reserve a lease under the lease count quotas. Raises Overloaded if a quota is exhausted."""
         route, scope = admitted.route, admitted.context.scope
         if call.reservation is None:
             call.reservation = LeaseReservation(f"{scope.path}{route.mount_path}{route.path}")
         await self._quotas.admit(call.reservation, scope)
 
-    async def _logged_in(
+    async def _complete_login(
         self, txn: Transaction, call: Call, admitted: Admitted, response: Response, login: Login
     ) -> Response:
         route, context, random_bytes = admitted.route, admitted.context, self._runtime.random_bytes
         at = response.login_at
         if at is None:
-            assert route.mount is not None, "only an auth method that is mounted logs anybody in"
+            assert route.mount is not None, "only a mounted auth method can return a login"
             codes = from_headers(call.request.mfa)
             at = LoginAt(route.mount, route.mount_path, call.place.path, context.scope, codes)
         remote_address, now = call.request.remote_address, context.now
         entity_id, identity = await holder_of(
             login, txn, at, remote_address=remote_address, now=now, random_bytes=random_bytes
         )
-        waits = await second_factor(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
-        if waits is not None:
-            return waits
+        mfa_response = await second_factor(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
+        if mfa_response is not None:
+            return mfa_response
         call.trail.made, auth, warnings = await issue(
             login,
             txn,
@@ -191,7 +197,7 @@ class Postprocessor:
             response, login=None, login_at=None, auth=auth, warnings=(*response.warnings, *warnings)
         )
 
-    async def _wrapped(self, txn: Transaction, response: Response, call: Call, admitted: Admitted) -> Response:
+    async def _wrap(self, txn: Transaction, response: Response, call: Call, admitted: Admitted) -> Response:
         ctx = admitted.context
         return await wrap(
             txn,

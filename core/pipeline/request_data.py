@@ -1,6 +1,6 @@
-"""A request's data as a whole: its limits, and its canonical JSON, which request ids and audit entries hash.
+"""Size limits and canonical JSON for request data. Request fingerprints and audit entries hash the canonical JSON.
 
-Both take time for each value. For data with many values they are computed once, in a worker thread (`prepare`).
+Both cost time per value, so for data with many values `prepare` computes them once, in a worker thread.
 """
 
 from __future__ import annotations
@@ -11,24 +11,24 @@ from holdfast.common import json_codec
 from holdfast.core.request import PreparedData, Request
 
 _ENVELOPE_BYTES = 64 * 1024
-"""What a request may hold beside the data that an engine stores (options, wrapping), in bytes of JSON."""
+"""The allowance for parameters other than the stored data, such as options, in bytes of JSON."""
 
 _ENVELOPE_DEPTH = 4
 
 
 def has_many_values(request: Request) -> bool:
-    """Whether a request should go through `prepare`."""
+    """Return whether a request should go through `prepare`."""
     return json_codec.is_expensive_value(request.data)
 
 
 def prepare(request: Request) -> Request:
-    """The request with the results of `check` and `canonical_json` attached. Raises as `check`."""
+    """Return the request with the results of `check` and `canonical_json` attached. Raises InvalidArgument."""
     check(request)
     return msgspec.structs.replace(request, prepared=PreparedData(request.data, canonical_json(request)))
 
 
 def is_prepared(request: Request) -> bool:
-    """False, too, for a copy of a prepared request that has other data."""
+    """Return whether `prepare` has run on this request's data. A copy with different data is not prepared."""
     return request.prepared is not None and request.prepared.data is request.data
 
 
@@ -44,7 +44,7 @@ def check(request: Request) -> None:
 
 
 def canonical_json(request: Request) -> str:
-    """The same text for equal data, whatever the order of its members."""
+    """Return the data as JSON with sorted keys, so that equal data gives equal strings."""
     if request.prepared is not None and is_prepared(request):
         return request.prepared.canonical_json
     return json_codec.canonical(request.data)

@@ -1,6 +1,6 @@
-"""An answer as bytes: as it travels between nodes, is remembered under a request id, and is kept for who unwraps it.
+"""Serializes responses for forwarding, request id records and response wrapping.
 
-The JSON members are JSON inside the msgpack, because msgpack's integers stop at 64 bits.
+JSON fields are embedded as JSON inside the msgpack, because msgpack integers are limited to 64 bits.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from holdfast.storage.redacted import Redacted
 _FORMAT = 1
 
 
-class _Answer(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+class _EncodedResponse(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     format: int
     data: bytes | None = None
     auth: bytes | None = None
@@ -34,50 +34,50 @@ class _Answer(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True, o
     granted: bytes = b""
 
 
-_AS_IT_IS = (
+_COPIED_FIELDS = (
     "lease_id", "lease_duration_s", "renewable", "warnings", "status", "mount_type", "refusal", "granted",
 )  # fmt: skip
-"""The members that an answer has under the same names."""
+"""Fields that are copied unchanged between `Response` and its encoded form."""
 
 
 class UnknownForm(Exception):
-    """The bytes are no answer that this build knows. What that means is for the caller to say."""
+    """The bytes are not a response in a format that this version supports."""
 
 
 def encode(response: Response) -> bytes:
-    """An answer, as callers see it; what asks the core for something must have been done by now."""
-    assert response.lease is None, "a lease that was asked for is not registered"
-    assert response.act is None, "what was to be done outside is not"
+    """Encode a response. Its lease and side effect must already have been processed."""
+    assert response.lease is None, "the requested lease was not registered"
+    assert response.act is None, "the side effect was not run"
     assert response.stored_data is None, "stored JSON is only returned to a gateway on this node"
     raw = response.raw
     return msgspec.msgpack.encode(
-        _Answer(
+        _EncodedResponse(
             format=_FORMAT,
             data=_json(response.data),
             auth=_json(response.auth),
             wrap_info=_json(response.wrap_info),
             raw=None if raw is None else (raw.content_type, raw.status, raw.body),
             raw_headers=() if raw is None else raw.headers,
-            **{name: getattr(response, name) for name in _AS_IT_IS},
+            **{name: getattr(response, name) for name in _COPIED_FIELDS},
         )
     )
 
 
 def decode(encoded: bytes) -> Response:
-    """The answer. Raises UnknownForm."""
+    """Decode a response. Raises UnknownForm."""
     try:
-        answer = msgspec.msgpack.decode(encoded, type=_Answer)
-        if answer.format != _FORMAT:
-            raise ValueError("another format")
+        fields = msgspec.msgpack.decode(encoded, type=_EncodedResponse)
+        if fields.format != _FORMAT:
+            raise ValueError("unsupported format")
         return Response(
-            data=_object(answer.data),
-            auth=_object(answer.auth),
-            wrap_info=_object(answer.wrap_info),
-            raw=None if answer.raw is None else _raw(*answer.raw, answer.raw_headers),
-            **{name: getattr(answer, name) for name in _AS_IT_IS},
+            data=_object(fields.data),
+            auth=_object(fields.auth),
+            wrap_info=_object(fields.wrap_info),
+            raw=None if fields.raw is None else _raw(*fields.raw, fields.raw_headers),
+            **{name: getattr(fields, name) for name in _COPIED_FIELDS},
         )
     except (*MALFORMED, ValueError):
-        raise UnknownForm("no answer") from None
+        raise UnknownForm("not an encoded response") from None
 
 
 async def encode_async(response: Response) -> bytes:
@@ -103,5 +103,5 @@ def _object(encoded: bytes | None) -> dict[str, Any] | None:
         return None
     value = json_codec.loads(encoded)
     if not isinstance(value, dict):
-        raise ValueError("no object")
+        raise ValueError("not a JSON object")
     return value

@@ -1,6 +1,6 @@
-"""`cubbyhole/`: what a token keeps for itself. No other token sees it, root neither, and it is gone with the token.
+"""`cubbyhole/`: private storage for a token, as in Vault. Not even root can read it, and it is deleted with the token.
 
-The handlers' view is the calling token's own part of the tree (`PathSpec.own`). The meanings are those of Vault's.
+Handlers receive a view of the calling token's own prefix (`PathSpec.own`).
 """
 
 from __future__ import annotations
@@ -15,34 +15,33 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 
 
 def cubbyhole_prefix(scope: Scope) -> str:
-    """Where the cubbyholes of a namespace's tokens are."""
+    """Return the storage prefix of all cubbyholes in a namespace."""
     return scope.local("cubbyhole")
 
 
 def cubbyhole_of(scope: Scope, token_hash: str) -> str:
-    """Where a token's cubbyhole is. scope: the namespace that the token belongs to."""
+    """Return the storage prefix of a token's cubbyhole. scope: the token's namespace."""
     return f"{cubbyhole_prefix(scope)}/{token_hash}"
 
 
 class CubbyholeEngine:
-    """See the module."""
+    """Serves `cubbyhole/`."""
 
     type = "cubbyhole"
-    help = "What only the token that stored it can read, and what ends with it."
+    help = "Private storage for the calling token, deleted when the token expires or is revoked."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             PathSpec(
                 "{path...}",
                 {
-                    Operation.READ: OperationSpec(_read, "Read what the token keeps."),
-                    Operation.UPDATE: OperationSpec(_write, "Keep something.", free_form=True),
-                    Operation.DELETE: OperationSpec(_delete, "Forget something."),
-                    Operation.LIST: OperationSpec(_list, "List the names."),
+                    Operation.READ: OperationSpec(_read, "Read a secret from the cubbyhole."),
+                    Operation.UPDATE: OperationSpec(_write, "Store a secret in the cubbyhole.", free_form=True),
+                    Operation.DELETE: OperationSpec(_delete, "Delete a secret from the cubbyhole."),
+                    Operation.LIST: OperationSpec(_list, "List the keys in the cubbyhole."),
                 },
-                "What the calling token keeps for itself, as long as it lives.",
-                captures={"path": "Where it is kept."},
+                "A secret in the calling token's cubbyhole.",
+                captures={"path": "Path of the secret."},
                 exists=_exists,
                 own=True,
             ),
@@ -56,13 +55,13 @@ async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     record = await view.get(ctx.fields["path"])
     if record is None:
-        raise NotFound("the token keeps nothing at this path")
+        raise NotFound("the token's cubbyhole has no secret at this path")
     return await respond_with(ctx, record)
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
-        raise InvalidArgument("there is nothing to keep: give at least one member", field="data")
+        raise InvalidArgument("the data is empty: provide at least one key-value pair", field="data")
     view.put(ctx.fields["path"], await encode_data(dict(ctx.data)))
     return Response()
 
@@ -75,5 +74,5 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     names = await all_names(view, ctx.fields["path"])
     if not names:
-        raise NotFound("the token keeps nothing below this path")
+        raise NotFound("the token's cubbyhole has no secrets below this path")
     return Response(data={"keys": names})

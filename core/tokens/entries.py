@@ -1,4 +1,4 @@
-"""What is stored of a token, and when it ends."""
+"""The stored token entry and its expiration rules."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ from holdfast.storage.decoding import FORMAT, decode_record
 ROOT_POLICY = "root"
 
 DEFAULT_TTL_S = LONGEST_TTL_S
-"""How long a token lives when nothing says otherwise."""
+"""The TTL of a token for which nothing else sets one."""
 
 
 class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """What is stored of a token. Durations are in seconds; 0 means none.
+    """A stored token. Durations are in seconds; 0 means unset.
 
-    ttl_s: lives so long from `renewed`, or from `created` while it never was.
-    creation_ttl_s: what it was made with.
-    explicit_max_ttl_s: it never lives longer than this, counted from `created`.
-    period_s: a renewal gives this much again, without a maximum.
-    num_uses: how often it may be used yet.
+    ttl_s: the TTL, counted from `renewed`, or from `created` if the token was never renewed.
+    creation_ttl_s: the initial TTL.
+    explicit_max_ttl_s: a hard limit on the lifetime, counted from `created`.
+    period_s: each renewal resets the TTL to this value, and `max_ttl_s` does not apply.
+    num_uses: the remaining uses.
     type: "service" or "batch".
-    parent: the hash of the token it was made with; it ends with that one unless `orphan`.
-    bound_cidrs: the networks it may be used from; none for all.
-    role: the token role that it was made by.
-    entity_id: who it was made for, by the identity store of its namespace; empty for nobody.
-    path: where it was made, e.g. "auth/token/root".
-    mount: the id of the auth method that it came of; it ends with its mount.
-    max_ttl_s: how long it may be renewed, counted from `created`; 0 for LONGEST_TTL_S.
+    parent: the hash of the parent token. The token is invalid without its parent, unless `orphan` is set.
+    bound_cidrs: the networks from which the token may be used; empty for all.
+    role: the token role that created the token.
+    entity_id: the token's entity in its namespace's identity store, or "".
+    path: the path that created the token, e.g. "auth/token/root".
+    mount: the UUID of the issuing auth method. Disabling that mount invalidates the token.
+    max_ttl_s: the limit for renewals, counted from `created`; 0 for LONGEST_TTL_S.
     """
 
     accessor: str
@@ -61,20 +61,19 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def expires(self) -> datetime | None:
-        """When the token ends; None when it does not."""
+        """The expiration time, or None if the token does not expire."""
         return (self.renewed or self.created) + timedelta(seconds=self.ttl_s) if self.ttl_s else None
 
     def ended(self, now: datetime) -> bool:
-        """Whether the token's time is over."""
+        """Return whether the token has expired."""
         return self.expires is not None and self.expires <= now
 
     def remaining_s(self, now: datetime) -> int:
-        """Whole seconds until it ends; 0 when it does not end, or has."""
+        """Return the whole seconds until expiration; 0 if the token has expired or never expires."""
         return 0 if self.expires is None else max(0, int((self.expires - now).total_seconds()))
 
     def longest_s(self, now: datetime) -> int:
-        """How long it may live from now at most, in seconds: the explicit maximum, or the system's, less its age. A
-        period has no maximum but the explicit one."""
+        """Return the maximum remaining lifetime in seconds. Only the explicit maximum limits a periodic token."""
         age_s = int((now - self.created).total_seconds())
         bounds = [self.explicit_max_ttl_s] if self.explicit_max_ttl_s else []
         if not self.period_s:
@@ -82,8 +81,9 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
         return max(0, min(bounds) - age_s) if bounds else self.period_s
 
     def renewed_at(self, now: datetime, increment_s: int) -> TokenEntry:
-        """The entry after a renewal: its period, or the increment it asked for (0: what it was made with), from now on,
-        within the longest it may live."""
+        """Return the renewed entry. Its TTL is the period, else the increment, else the initial TTL, capped at the
+        maximum.
+        """
         wanted_s = self.period_s or increment_s or self.creation_ttl_s or DEFAULT_TTL_S
         return msgspec.structs.replace(self, renewed=now, ttl_s=max(1, min(wanted_s, self.longest_s(now))))
 
@@ -92,15 +92,15 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def smaller(one: int, other: int) -> int:
-    """The smaller of two bounds, where 0 stands for none."""
+    """Return the smaller of two limits, where 0 means no limit."""
     return min(one, other) if one and other else one or other
 
 
 def encode(entry: TokenEntry) -> bytes:
-    """The stored form."""
+    """Return the stored form."""
     return msgspec.msgpack.encode(entry)
 
 
 def decode(record: bytes) -> TokenEntry:
-    """Raises Corruption."""
+    """Decode a stored record. Raises Corruption."""
     return decode_record(record, TokenEntry, "a token's record")

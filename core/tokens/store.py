@@ -1,18 +1,20 @@
-"""The token store: how tokens are made, recognised and revoked. Nothing stored gives a token back, but for one
-that has an access key.
+"""The token store: creates, authenticates and revokes service tokens.
 
-token                    "hfs." and 32 random bytes in base64url; outside the root namespace also "." and its id
-salt                     32 random bytes, made once with the cluster
+A token cannot be recovered from storage, unless it has an access key.
+
+token                    "hfs." + 32 random bytes in base64url; outside the root namespace also "." + its ID
+salt                     32 random bytes, generated once
 id/<hash>                the token's entry; <hash> = HMAC-SHA-256(salt, "id:" token)
-accessor/<hash>          the <hash> of the token; <hash> = HMAC-SHA-256(salt, "accessor:" accessor)
-child/<hash>/<hash>      empty: the second token was made with the first, and ends with it
-access-key/<name>        what signs requests in place of the token (`access_keys.py`)
-ended/<hash>             empty: the token was revoked, and what it left is to be cleared away (`leases/ended_tokens.py`)
+accessor/<hash>          the token's hash; <hash> = HMAC-SHA-256(salt, "accessor:" accessor)
+child/<hash>/<hash>      empty: the second token is a child of the first
+access-key/<name>        the token's access key (`access_keys.py`)
+ended/<hash>             empty: the token was revoked and awaits cleanup (`leases/ended_tokens.py`)
 
-All of it under `local/token/` (see `mounts/scope.py` for other namespaces): tokens belong to one cluster and one
-namespace. An accessor names a token, to look it up or revoke it, and cannot be used in its place. A token is valid
-while it and every token above it are there and have not ended. Revoking one therefore ends all below it at once,
-however many there are; what is left of them is swept up later.
+All records are under `local/token/` (see `mounts/scope.py` for other namespaces), because a token belongs to one
+cluster and one namespace. An accessor identifies a token for lookup or revocation but cannot authenticate.
+
+A token is valid while it and all its ancestors exist and have not expired. Revoking a token therefore invalidates all
+its descendants immediately; their records are swept later.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ TOKEN_PREFIX = "hfs."  # noqa: S105  (what every token begins with, not a token)
 TOKEN_BYTES = 32
 
 TOKEN_CHARS = len(TOKEN_PREFIX) + 43
-"""How long a token is: 32 bytes in base64url are 43 characters."""
+"""The length of a token: 32 bytes are 43 base64url characters."""
 
 ACCESSOR_BYTES = 18
 
@@ -52,10 +54,10 @@ TOKEN_CHARS_MAX = 512
 """A longer token is treated as an empty one, so that no caller decides how much is hashed."""
 
 DEPTH_MAX = 32
-"""How many tokens may stand above one."""
+"""The maximum number of ancestors of a token."""
 
 ACCESS_KEY_PATH = "auth/token/access-key"
-"""The path that makes tokens with an access key, or what such a path begins with."""
+"""The prefix of the paths that create tokens with an access key."""
 
 ACCESS_KEY_NAME_CHARS = 24
 
@@ -63,19 +65,21 @@ NEVER = datetime.max.replace(tzinfo=UTC)
 
 LONG_AGO = datetime.min.replace(tzinfo=UTC)
 
-REFUSED = "the token is missing or not valid (any more): log in again and send the new token"
+REFUSED = "the token is missing or not valid: log in again and send the new token"
 
 
 def tokens_prefix(scope: Scope) -> str:
-    """Where the tokens of a namespace are."""
+    """Return the storage prefix of a namespace's tokens."""
     return scope.local("token")
 
 
 @dataclass(frozen=True, eq=False)
 class Known:
-    """A token that was recognised, the hash that it is stored under, and the namespace that it belongs to. identity:
-    what its entity gives; None without one, and where nobody has asked for it. ends: when it will end as things stand,
-    itself or by one above it."""
+    """An authenticated token, with its storage hash and its namespace.
+
+    identity: the policies from its entity; None if it has no entity or they were not loaded.
+    ends: the earliest expiration of the token and its ancestors.
+    """
 
     hash: str
     entry: TokenEntry
@@ -85,14 +89,14 @@ class Known:
 
     @cached_property
     def policies(self) -> tuple[str, ...]:
-        """The names of its policies, those of its entity and its groups included."""
+        """The names of the token's policies, including those from its entity and groups."""
         if self.identity is None:
             return self.entry.policies
         return tuple(sorted({*self.entry.policies, *self.identity.policies}))
 
     @cached_property
     def caller(self) -> Caller:
-        """What an engine may know of who has it."""
+        """The caller information that engines receive."""
         token, identity = self.entry, self.identity
         return Caller(
             accessor=token.accessor,
@@ -108,16 +112,16 @@ class Known:
 
 
 NOBODY = Known("", TokenEntry(accessor="", policies=(), created=datetime.fromtimestamp(0, UTC)))
-"""Stands for whoever asks for what needs no token."""
+"""The placeholder for the caller of an unauthenticated path."""
 
 
 def create_salt(view: StorageView, random_bytes: Callable[[int], bytes]) -> None:
-    """Make the cluster's salt. Once, with the first token."""
+    """Generate a namespace's token salt. Call this once, before the first token is created."""
     view.put("salt", random_bytes(SALT_BYTES))
 
 
 async def create_root(view: StorageView, *, now: datetime, random_bytes: Callable[[int], bytes]) -> str:
-    """Store a token that may do everything and does not expire; returns it. It is in this answer and nowhere else."""
+    """Store and return a non-expiring root token. It cannot be retrieved later."""
     entry = TokenEntry(
         accessor=new_accessor(random_bytes),
         policies=(ROOT_POLICY,),
@@ -131,9 +135,11 @@ async def create_root(view: StorageView, *, now: datetime, random_bytes: Callabl
 async def create(
     view: StorageView, entry: TokenEntry, random_bytes: Callable[[int], bytes], scope: Scope = ROOT, chosen: str = ""
 ) -> str:
-    """Store the entry of a new token of a namespace; returns the token, which is nowhere else. chosen: the token, where
-    it is not to be a random one."""
-    token = chosen or TOKEN_PREFIX + _text(random_bytes(TOKEN_BYTES)) + ("" if scope.is_root else f".{scope.id}")
+    """Store a new token's entry and return the token, which cannot be retrieved later.
+
+    chosen: a custom token to use instead of a random one.
+    """
+    token = chosen or TOKEN_PREFIX + _base64url(random_bytes(TOKEN_BYTES)) + ("" if scope.is_root else f".{scope.id}")
     hashes = await _hashes(view)
     token_hash = hashes.token(token)
     view.put(f"id/{token_hash}", encode(entry))
@@ -144,7 +150,7 @@ async def create(
 
 
 async def exists(view: StorageView, token: str) -> bool:
-    """Whether a token is stored, valid or not."""
+    """Return whether a token is stored, valid or not."""
     return await view.get(f"id/{(await _hashes(view)).token(token)}") is not None
 
 
@@ -157,24 +163,29 @@ async def lookup(
     mounted: Container[str] = (),
     scope: Scope = ROOT,
 ) -> Known:
-    """Recognise a token of a namespace that may be used now, from an address. See `recognised` and `check`."""
+    """Authenticate a token of a namespace, at a time and from an address. Raises Unauthenticated."""
     return check(await recognised(view, token, mounted=mounted, scope=scope), now=now, remote_address=remote_address)
 
 
 def check(known: Known | None, *, now: datetime, remote_address: str) -> Known:
-    """The token, unless it may not be used now, or from an address: "host:port", empty where it is not known, which no
-    bound network contains. Raises Unauthenticated, the same for everything that may be wrong with a token."""
+    """Return the token if it is valid now and from the address. Otherwise raise Unauthenticated, with one message for
+    all causes.
+
+    remote_address: "host:port", or "" if unknown, which matches no bound CIDR.
+    """
     if known is None or known.ends <= now or not from_bound(known.entry, remote_address):
         raise Unauthenticated(REFUSED)
     return known
 
 
 async def recognised(view: StorageView, token: str, *, mounted: Container[str], scope: Scope) -> Known | None:
-    """The stored token of a namespace, ended or not; None where there is none. mounted: the ids of the auth methods
-    that are enabled in the namespace.
+    """Return a namespace's stored token, expired or not, or None if there is none.
 
-    One that is missing, malformed or unknown takes the same work: one hash and two reads. The hash is keyed, so that
-    what is stored answers no guess (and no timing does)."""
+    A missing, malformed or unknown token always costs one hash and two reads. The hash is keyed, so neither the stored
+    data nor the timing can confirm a guess.
+
+    mounted: the UUIDs of the auth methods that are enabled in the namespace.
+    """
     token_hash = (await _hashes(view)).token(token)
     record = await view.get(f"id/{token_hash}")
     if record is None:
@@ -184,7 +195,7 @@ async def recognised(view: StorageView, token: str, *, mounted: Container[str], 
 
 
 async def named(view: StorageView, accessor: str, *, now: datetime, mounted: Container[str] = ()) -> Known | None:
-    """The token that an accessor names; None when there is none that is valid."""
+    """Return the valid token with an accessor, or None."""
     token_hash = await view.get(f"accessor/{(await _hashes(view)).accessor(accessor)}")
     if token_hash is None:
         return None
@@ -196,7 +207,7 @@ async def named(view: StorageView, accessor: str, *, now: datetime, mounted: Con
 
 
 async def by_token(view: StorageView, token: str, *, now: datetime, mounted: Container[str] = ()) -> Known | None:
-    """The token itself, asked about by another; None when there is none that is valid."""
+    """Look up a token other than the caller's. Return None if it is not valid."""
     token_hash = (await _hashes(view)).token(token)
     record = await view.get(f"id/{token_hash}")
     entry = None if record is None else decode(record)
@@ -206,7 +217,7 @@ async def by_token(view: StorageView, token: str, *, now: datetime, mounted: Con
 
 
 async def depth(view: StorageView, entry: TokenEntry) -> int:
-    """How many tokens stand above one."""
+    """Return the number of a token's ancestors."""
     count = 0
     while not entry.orphan and count < DEPTH_MAX:
         record = await view.get(f"id/{entry.parent}")
@@ -217,7 +228,7 @@ async def depth(view: StorageView, entry: TokenEntry) -> int:
 
 
 async def revoke(view: StorageView, known: Known) -> None:
-    """End a token, and with it all below it."""
+    """Revoke a token, which also invalidates all its descendants."""
     view.delete(f"id/{known.hash}")
     view.delete(f"accessor/{(await _hashes(view)).accessor(known.entry.accessor)}")
     if not known.entry.orphan:
@@ -228,16 +239,17 @@ async def revoke(view: StorageView, known: Known) -> None:
 
 
 def access_key_name(known: Known) -> str:
-    """The name of a token's access key, in upper-case letters and digits. It gives away nothing of the token."""
+    """Return the name of a token's access key, in uppercase letters and digits. It reveals nothing about the token."""
     return base64.b32encode(bytes.fromhex(known.hash)[: ACCESS_KEY_NAME_CHARS * 5 // 8]).decode()
 
 
 async def revoke_orphaning(view: StorageView, known: Known, *, children_max: int = 500) -> None:
-    """End a token and leave those made with it, as orphans. Raises FailedPrecondition when they are too many."""
+    """Revoke a token and make its children orphans. Raises FailedPrecondition if it has too many children."""
     children = await view.list(f"child/{known.hash}", limit=children_max + 1)
     if len(children) > children_max:
         raise FailedPrecondition(
-            f"over {children_max} tokens were made with this one, too many to be orphaned at once: revoke it with them"
+            f"the token has over {children_max} children, too many to orphan in one request: revoke it"
+            " together with them"
         )
     for child in children:
         record = await view.get(f"id/{child}")
@@ -248,7 +260,7 @@ async def revoke_orphaning(view: StorageView, known: Known, *, children_max: int
 
 
 async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:
-    """The entry stored under a hash, ended or not."""
+    """Return the entry stored under a hash, expired or not."""
     record = await view.get(f"id/{token_hash}")
     return None if record is None else decode(record)
 
@@ -262,9 +274,10 @@ async def accessors(view: StorageView, after: str) -> AsyncGenerator[str, None]:
 
 
 async def use(view: StorageView, known: Known) -> None:
-    """Count one use of a token with a limited number of them. The last one ends it.
+    """Consume one use of a use-limited token. The last use revokes it.
 
-    Reads the entry again, for the request itself may have renewed the token or ended it."""
+    Reads the entry again, because the request itself may have renewed or revoked the token.
+    """
     record = await view.get(f"id/{known.hash}")
     if record is None:
         return
@@ -282,20 +295,20 @@ def store(view: StorageView, known: Known, entry: TokenEntry) -> None:
 
 
 def new_accessor(random_bytes: Callable[[int], bytes]) -> str:
-    """A new accessor."""
-    return _text(random_bytes(ACCESSOR_BYTES))
+    """Generate an accessor."""
+    return _base64url(random_bytes(ACCESSOR_BYTES))
 
 
 async def upheld(view: StorageView, entry: TokenEntry, now: datetime, mounted: Container[str] = ()) -> bool:
-    """Whether a token and every one above it are there and have not ended, and the auth methods that they came of are
-    enabled."""
+    """Return whether a token and all its ancestors exist, have not expired, and come from enabled auth methods."""
     return await end_of(view, entry, mounted) > now
 
 
 async def end_of(view: StorageView, entry: TokenEntry, mounted: Container[str]) -> datetime:
-    """When a token ends as things stand, itself or by one above it; LONG_AGO where one of those is gone, or an auth
-    method that they came of. What is read becomes a precondition, so that a write does not outlive a revocation
-    anywhere above."""
+    """Return the earliest expiration of a token and its ancestors; LONG_AGO if an ancestor or its auth method is gone.
+
+    The reads become preconditions, so a write conflicts with the revocation of any ancestor.
+    """
     ends = NEVER
     for _ in range(DEPTH_MAX + 1):
         if entry.mount and entry.mount not in mounted:
@@ -311,17 +324,17 @@ async def end_of(view: StorageView, entry: TokenEntry, mounted: Container[str]) 
 
 
 def from_bound(entry: TokenEntry, remote_address: str) -> bool:
-    """Whether a token may be used from an address."""
+    """Return whether a token may be used from an address."""
     return contained(remote_address, entry.bound_cidrs)
 
 
 async def _hashes(view: StorageView) -> _Hashes:
-    found = await view.parsed("salt", _Hashes.load)
-    if found is not None:
-        return found
+    hashes = await view.parsed("salt", _Hashes.load)
+    if hashes is not None:
+        return hashes
     if getattr(view, "prefix", "").startswith(f"{LOCAL_NAMESPACES}/"):  # see server/replication/
-        raise Unavailable("this cluster does not have tokens of its own for this namespace yet: try again in a moment")
-    raise _damaged()
+        raise Unavailable("this cluster has not initialized its token store for this namespace yet: retry shortly")
+    raise _corrupt_salt()
 
 
 class _Hashes:
@@ -334,26 +347,26 @@ class _Hashes:
 
     @classmethod
     def load(cls, salt: bytes | None) -> _Hashes | None:
-        """Of the stored salt."""
+        """Return the hasher for a stored salt, or None if there is no salt."""
         if salt is not None and len(salt) != SALT_BYTES:
-            raise _damaged()
+            raise _corrupt_salt()
         return None if salt is None else cls(salt)
 
     def token(self, token: str) -> str:
-        """What a token's entry stands under. A token that is too long counts as an empty one."""
+        """Return the storage key of a token's entry. An overlong token is treated as empty."""
         return self._hash("id", token if len(token) <= TOKEN_CHARS_MAX else "")
 
     def accessor(self, accessor: str) -> str:
-        """What leads from an accessor to its token."""
+        """Return the storage key of an accessor's index entry."""
         return self._hash("accessor", accessor)
 
     def _hash(self, purpose: str, text: str) -> str:
         return self._keyed.hex(f"{purpose}:{text}".encode(errors="surrogatepass"))
 
 
-def _damaged() -> Corruption:
+def _corrupt_salt() -> Corruption:
     return Corruption("the token salt is missing or damaged: restore this cluster from a snapshot")
 
 
-def _text(raw: bytes) -> str:
+def _base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).decode().rstrip("=")

@@ -1,1 +1,1 @@
-"""The second factor: what logins and policies ask for beside a token or a password. See DESIGN.md in `core/`."""
+"""Multi-factor authentication (MFA) with TOTP, for logins and for policy rules. See `core/DESIGN.md`."""

@@ -1,4 +1,4 @@
-"""The codes that come with a request, by method: as in Vault's header `X-Vault-MFA`, and in its `mfa_payload`. Pure."""
+"""Parses the MFA codes of a request, from Vault's `X-Vault-MFA` header or `mfa_payload` parameter."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from holdfast.core.identity.mfa.settings import Method
 from holdfast.proto.errors import InvalidArgument
 
 CODES_MAX = 16
-"""How many may come with one request."""
+"""The maximum number of codes in one request."""
 
 _PASSCODE = "passcode="
 
 
 class Codes:
-    """Codes by the id or the name of their method."""
+    """MFA codes, by method ID or name."""
 
     def __init__(self, by_method: Mapping[str, str]) -> None:
         self._by_method = by_method
@@ -24,7 +24,7 @@ class Codes:
         return bool(self._by_method)
 
     def of(self, method: Method) -> str:
-        """The code for a method; empty without one."""
+        """Return the code for a method, or ""."""
         return self._by_method.get(method.id) or (self._by_method.get(method.name, "") if method.name else "")
 
     def __repr__(self) -> str:
@@ -32,32 +32,36 @@ class Codes:
 
 
 def from_headers(values: Iterable[str]) -> Codes:
-    """From values of the header, each `METHOD:CODE` or `METHOD:passcode=CODE`. Raises InvalidArgument."""
-    found: dict[str, str] = {}
+    """Parse header values, each `METHOD:CODE` or `METHOD:passcode=CODE`. Raises InvalidArgument."""
+    codes: dict[str, str] = {}
     for value in values:
         method, colon, code = value.strip().partition(":")
         if not method or not colon:
-            raise InvalidArgument("X-Vault-MFA must be METHOD:CODE, by the name or id of the method", field="mfa")
-        found.setdefault(method, _bare(code))
-    return _bounded(found)
+            raise InvalidArgument(
+                "X-Vault-MFA must be METHOD:CODE, where METHOD is the name or ID of the MFA method", field="mfa"
+            )
+        codes.setdefault(method, _strip_prefix(code))
+    return _check_limits(codes)
 
 
 def from_payload(payload: Mapping[str, Any]) -> Codes:
-    """From the member `mfa_payload`: a list with the code by method, or the code itself. Raises InvalidArgument."""
-    found: dict[str, str] = {}
-    for method, given in payload.items():
-        code = given[0] if isinstance(given, list) and len(given) == 1 else given
+    """Parse `mfa_payload`, which maps each method to a code or a list of one code. Raises InvalidArgument."""
+    codes: dict[str, str] = {}
+    for method, value in payload.items():
+        code = value[0] if isinstance(value, list) and len(value) == 1 else value
         if not isinstance(code, str):
-            raise InvalidArgument("mfa_payload must hold a list with one code for each method", field="mfa_payload")
-        found[method] = _bare(code)
-    return _bounded(found)
+            raise InvalidArgument("mfa_payload must map each method to a list with one code", field="mfa_payload")
+        codes[method] = _strip_prefix(code)
+    return _check_limits(codes)
 
 
-def _bare(code: str) -> str:
+def _strip_prefix(code: str) -> str:
     return code.strip().removeprefix(_PASSCODE)
 
 
-def _bounded(found: dict[str, str]) -> Codes:
-    if len(found) > CODES_MAX or any(len(code) > 64 for code in found.values()):
-        raise InvalidArgument(f"a request may bring {CODES_MAX} codes", field="mfa")
-    return Codes(found)
+def _check_limits(codes: dict[str, str]) -> Codes:
+    if len(codes) > CODES_MAX or any(len(code) > 64 for code in codes.values()):
+        raise InvalidArgument(
+            f"a request can include at most {CODES_MAX} MFA codes of up to 64 characters each", field="mfa"
+        )
+    return Codes(codes)

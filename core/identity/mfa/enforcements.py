@@ -1,4 +1,4 @@
-"""`identity/mfa/login-enforcement`: which logins take a second factor. Paths, members and answers are Vault's."""
+"""`identity/mfa/login-enforcement`: which logins require MFA, with Vault's paths and parameters."""
 
 from __future__ import annotations
 
@@ -19,39 +19,45 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
 _IDS_MAX = 256
-_MEMBERS: Mapping[str, Field] = {
-    "mfa_method_ids": Texts("Methods, by id: one of them is enough.", default=None, count_max=16),
-    "auth_method_accessors": Texts("Of the auth methods whose logins it is about.", default=None, count_max=_IDS_MAX),
-    "auth_method_types": Texts("The types of those.", default=None, count_max=_IDS_MAX),
-    "identity_group_ids": fields.Ids("The groups whose logins it is about.", default=None, count_max=_IDS_MAX),
-    "identity_entity_ids": fields.Ids("The entities whose logins it is about.", default=None, count_max=_IDS_MAX),
+_FIELDS: Mapping[str, Field] = {
+    "mfa_method_ids": Texts(
+        "IDs of the accepted MFA methods. Passing any one of them is sufficient.", default=None, count_max=16
+    ),
+    "auth_method_accessors": Texts(
+        "Require MFA for logins to the auth mounts with these accessors.", default=None, count_max=_IDS_MAX
+    ),
+    "auth_method_types": Texts(
+        "Require MFA for logins to auth methods of these types.", default=None, count_max=_IDS_MAX
+    ),
+    "identity_group_ids": fields.Ids("Require MFA for members of these groups.", default=None, count_max=_IDS_MAX),
+    "identity_entity_ids": fields.Ids("Require MFA for these entities.", default=None, count_max=_IDS_MAX),
 }
 
 
 class EnforcementPaths:
-    """types: the auth methods that this build has."""
+    """Serves the login enforcement paths. types: the available auth method types."""
 
     def __init__(self, types: Collection[str]) -> None:
         self._types = types
 
     def paths(self) -> Sequence[PathSpec]:
-        """The paths below `identity/mfa/login-enforcement`."""
+        """Return the paths below `identity/mfa/login-enforcement`."""
         return (
             PathSpec(
                 "mfa/login-enforcement",
-                {Operation.LIST: OperationSpec(_list, "List them.")},
-                "Which logins take a second factor, here and in the namespaces below.",
+                {Operation.LIST: OperationSpec(_list, "List the login enforcements.")},
+                "Login enforcements, which require MFA in this namespace and its descendants.",
                 tree=True,
             ),
             PathSpec(
                 "mfa/login-enforcement/{name}",
                 {
-                    Operation.READ: OperationSpec(_read, "Read it."),
-                    Operation.UPDATE: OperationSpec(self._write, "Make or change it.", _MEMBERS),
-                    Operation.DELETE: OperationSpec(_delete, "Delete it."),
+                    Operation.READ: OperationSpec(_read, "Read a login enforcement."),
+                    Operation.UPDATE: OperationSpec(self._write, "Create or update a login enforcement.", _FIELDS),
+                    Operation.DELETE: OperationSpec(_delete, "Delete a login enforcement."),
                 },
-                "Logins that take a second factor.",
-                captures={"name": "Its name."},
+                "A login enforcement, which requires MFA for matching logins.",
+                captures={"name": "Name of the login enforcement."},
                 tree=True,
             ),
         )
@@ -60,29 +66,34 @@ class EnforcementPaths:
         assert isinstance(tree, Transaction)
         settings, name = await settings_of(tree, ctx.scope), fields.checked_name(ctx.fields["name"])
         before = settings.enforcements.get(name) or Enforcement(id=new_id(ctx.random_bytes), name=name, methods=())
-        given = {_OF[member]: value for member, value in ctx.data.items() if value is not None}
-        made = msgspec.structs.replace(before, **given)
-        known = (await Standing.of(tree, ctx.scope)).methods
-        if not made.methods or not set(made.methods) <= known.keys():
+        changes = {_RECORD_FIELDS[parameter]: value for parameter, value in ctx.data.items() if value is not None}
+        enforcement = msgspec.structs.replace(before, **changes)
+        methods = (await Standing.of(tree, ctx.scope)).methods
+        if not enforcement.methods or not set(enforcement.methods) <= methods.keys():
             raise InvalidArgument(
-                "mfa_method_ids must be ids of methods: see identity/mfa/method", field="mfa_method_ids"
+                "mfa_method_ids must contain IDs of existing MFA methods: see identity/mfa/method",
+                field="mfa_method_ids",
             )
-        if not (made.accessors or made.types or made.groups or made.entities):
+        if not (enforcement.accessors or enforcement.types or enforcement.groups or enforcement.entities):
             raise InvalidArgument(
-                "say whose logins it is about: auth_method_accessors, auth_method_types, identity_group_ids or"
-                " identity_entity_ids",
+                "specify whose logins require MFA: auth_method_accessors, auth_method_types,"
+                " identity_group_ids or identity_entity_ids",
                 field="auth_method_accessors",
             )
-        if unknown := set(made.types) - set(self._types):
+        if unknown := set(enforcement.types) - set(self._types):
             raise InvalidArgument(
-                f"there is no auth method of the type {min(unknown)}; there are {', '.join(sorted(self._types))}",
+                f"no auth method has the type {min(unknown)}; the available types are {', '.join(sorted(self._types))}",
                 field="auth_method_types",
             )
-        store(tree, ctx.scope, msgspec.structs.replace(settings, enforcements={**settings.enforcements, name: made}))
-        return Response(warnings=await _doubts(tree, ctx.scope, made))
+        store(
+            tree,
+            ctx.scope,
+            msgspec.structs.replace(settings, enforcements={**settings.enforcements, name: enforcement}),
+        )
+        return Response(warnings=await _unknown_target_warnings(tree, ctx.scope, enforcement))
 
 
-_OF = {
+_RECORD_FIELDS = {
     "mfa_method_ids": "methods",
     "auth_method_accessors": "accessors",
     "auth_method_types": "types",
@@ -91,44 +102,44 @@ _OF = {
 }
 
 
-async def _doubts(txn: Transaction, scope: Scope, made: Enforcement) -> tuple[str, ...]:
-    """What is not in this namespace. It may be in one below; a name that is nowhere guards nothing."""
+async def _unknown_target_warnings(txn: Transaction, scope: Scope, enforcement: Enforcement) -> tuple[str, ...]:
+    """Return a warning about targets that are not in this namespace. They take effect only if a descendant has them."""
     accessors = {mount.accessor for mount in (await mount_table(txn, scope)).mounts.values()}
     directory = Directory(txn.view(identity_prefix(scope)))
     unknown = [
-        *(one for one in made.accessors if one not in accessors),
-        *[one for one in made.groups if await directory.group(one) is None],
-        *[one for one in made.entities if await directory.entity(one) is None],
+        *(item for item in enforcement.accessors if item not in accessors),
+        *[item for item in enforcement.groups if await directory.group(item) is None],
+        *[item for item in enforcement.entities if await directory.entity(item) is None],
     ]
-    words = "not of this namespace, so this counts only if they are of one below: "
-    return (words + ", ".join(unknown),) if unknown else ()
+    prefix = "not found in this namespace, so they take effect only if they belong to a child namespace: "
+    return (prefix + ", ".join(unknown),) if unknown else ()
 
 
-def _shown(one: Enforcement, scope: Scope) -> dict[str, Any]:
-    shown = {member: list(getattr(one, name)) for member, name in _OF.items()}
-    return {**shown, "id": one.id, "name": one.name, "namespace_id": scope.id, "namespace_path": scope.path}
+def _to_response(item: Enforcement, scope: Scope) -> dict[str, Any]:
+    data = {parameter: list(getattr(item, name)) for parameter, name in _RECORD_FIELDS.items()}
+    return {**data, "id": item.id, "name": item.name, "namespace_id": scope.id, "namespace_path": scope.path}
 
 
 async def _read(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    found = (await settings_of(tree, ctx.scope)).enforcements.get(ctx.fields["name"])
-    if found is None:
-        raise NotFound("there is no login enforcement of this name: see identity/mfa/login-enforcement")
-    return Response(data=_shown(found, ctx.scope))
+    result = (await settings_of(tree, ctx.scope)).enforcements.get(ctx.fields["name"])
+    if result is None:
+        raise NotFound("no such login enforcement: see identity/mfa/login-enforcement")
+    return Response(data=_to_response(result, ctx.scope))
 
 
 async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     settings = await settings_of(tree, ctx.scope)
-    left = {name: one for name, one in settings.enforcements.items() if name != ctx.fields["name"]}
-    if len(left) < len(settings.enforcements):
-        store(tree, ctx.scope, msgspec.structs.replace(settings, enforcements=left))
+    remaining = {name: item for name, item in settings.enforcements.items() if name != ctx.fields["name"]}
+    if len(remaining) < len(settings.enforcements):
+        store(tree, ctx.scope, msgspec.structs.replace(settings, enforcements=remaining))
     return Response()
 
 
 async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    found = (await settings_of(tree, ctx.scope)).enforcements
+    result = (await settings_of(tree, ctx.scope)).enforcements
     return Response(
-        data={"keys": list(found), "key_info": {name: _shown(one, ctx.scope) for name, one in found.items()}}
+        data={"keys": list(result), "key_info": {name: _to_response(item, ctx.scope) for name, item in result.items()}}
     )

@@ -1,9 +1,9 @@
-"""The factor that an entity has of a method: a key, and what became of the codes that were shown for it.
+"""An entity's TOTP secret for one MFA method, with its replay protection and failure count.
 
 factor/<entity>/<method>   in the identity store of the entity's namespace
 
-A code counts once. After as many wrong ones in a row as the method allows there is a wait, twice as long after each
-further one; so whoever has a password has some ten guesses in the first day and one in each that follows.
+Each code is accepted once. After the method's maximum of consecutive failures there is a delay, which doubles with each
+further failure. An attacker with the password gets about ten guesses on the first day and one a day afterwards.
 """
 
 from __future__ import annotations
@@ -20,20 +20,24 @@ from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 
 WAIT_S = 900
-"""How long the first wait is, in seconds."""
+"""The initial delay in seconds."""
 
 WAIT_S_MAX = 86_400
 
-_CLOCKS_S = 600
-"""By how much the clock of the next leader may be behind, in seconds, without a code counting twice."""
+_CLOCK_SKEW_S = 600
+"""The clock skew between leaders, in seconds, that replay protection tolerates."""
 
-_BETWEEN = "-\u2010\u2011\u2012\u2013.\u200b"
-"""What may stand between the digits of a code, beside spaces: dashes, dots, and nothing at all."""
+_SEPARATORS = "-\u2010\u2011\u2012\u2013.\u200b"
+"""Separators that are ignored in a code, besides whitespace: dashes, dots and the zero-width space."""
 
 
 class Factor(msgspec.Struct, frozen=True, kw_only=True):
-    """See the module. used: the periods whose code was taken, as long as they could be taken again. wrong: how many
-    codes in a row were wrong; at: when the last one was."""
+    """A stored TOTP secret.
+
+    used: the periods whose codes were accepted and could still be replayed.
+    wrong: the number of consecutive failures.
+    at: the time of the last failure.
+    """
 
     key: Key
     used: tuple[int, ...] = ()
@@ -42,7 +46,7 @@ class Factor(msgspec.Struct, frozen=True, kw_only=True):
     format: int = FORMAT
 
     def opens(self, attempts_max: int) -> datetime | None:
-        """When the next code is taken; None for at once."""
+        """Return when the next attempt is allowed, or None if there is no delay."""
         if self.at is None or self.wrong < attempts_max:
             return None
         return self.at + timedelta(seconds=min(WAIT_S << min(self.wrong - attempts_max, 16), WAIT_S_MAX))
@@ -52,13 +56,13 @@ class Factor(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def factor_path(entity_id: str, method_id: str) -> str:
-    """Where a factor is, in the identity store."""
+    """Return the path of a factor in the identity store."""
     return f"factor/{entity_id}/{method_id}"
 
 
 async def load(view: StorageView, entity_id: str, method_id: str) -> Factor | None:
-    """An entity's factor; None without one. view: the identity store. Raises Corruption."""
-    return decode_record(await view.get(factor_path(entity_id, method_id)), Factor, "a second factor")
+    """Return an entity's factor, or None. view: the identity store. Raises Corruption."""
+    return decode_record(await view.get(factor_path(entity_id, method_id)), Factor, "an MFA secret's record")
 
 
 def put(view: StorageView, entity_id: str, method_id: str, factor: Factor) -> None:
@@ -67,20 +71,22 @@ def put(view: StorageView, entity_id: str, method_id: str, factor: Factor) -> No
 
 
 async def prove(view: StorageView, entity_id: str, method: Method, code: str, now: datetime) -> bool:
-    """Take a code of an entity: whether it is right. A wrong one is counted in the view, which must be committed.
+    """Verify an entity's code and return whether it is correct. A failure is counted in the view, which must be
+    committed.
 
-    Raises PermissionDenied for an entity without a factor, in a wait, and for a code that was taken before."""
+    Raises PermissionDenied if the entity is not enrolled, during a delay, and for a code that was already used.
+    """
     factor = await load(view, entity_id, method.id)
     if factor is None:
         raise PermissionDenied(
-            f"permission denied: there is no second factor for the method {method.shown} yet: ask an operator for one"
-            " (identity/mfa/method/totp/admin-generate)"
+            f"permission denied: you are not enrolled in the MFA method {method.shown} yet: ask an operator to"
+            " enroll you (identity/mfa/method/totp/admin-generate)"
         )
-    opens = factor.opens(method.attempts_max)
-    if opens is not None and now < opens:
+    retry_at = factor.opens(method.attempts_max)
+    if retry_at is not None and now < retry_at:
         raise PermissionDenied(
-            f"permission denied: too many codes in a row were wrong: try again in {_for_people(opens - now)}, or ask an"
-            " operator for a new factor"
+            "permission denied: too many consecutive wrong MFA codes: try again in"
+            f" {_format_delay(retry_at - now)}, or ask an operator for a new MFA secret"
         )
     key = factor.key
     period = key.period_of(_digits(code), now)
@@ -88,18 +94,20 @@ async def prove(view: StorageView, entity_id: str, method: Method, code: str, no
         put(view, entity_id, method.id, msgspec.structs.replace(factor, wrong=factor.wrong + 1, at=now))
         return False
     if period in factor.used:
-        raise PermissionDenied("permission denied: this code was taken already: wait for the next one")
-    oldest = key.period_at(now - timedelta(seconds=_CLOCKS_S)) - key.skew
-    used = (*(one for one in factor.used if one >= oldest), period)
+        raise PermissionDenied("permission denied: this MFA code was already used: wait for the next one")
+    oldest = key.period_at(now - timedelta(seconds=_CLOCK_SKEW_S)) - key.skew
+    used = (*(item for item in factor.used if item >= oldest), period)
     put(view, entity_id, method.id, msgspec.structs.replace(factor, used=used, wrong=0, at=None))
     return True
 
 
 def _digits(code: str) -> str:
-    """A code as people bring it: in groups, and in the digits of their keyboard."""
-    return "".join(str(unicodedata.decimal(one, one)) for one in code if one not in _BETWEEN and not one.isspace())
+    """Normalize a typed code: remove separators and convert non-ASCII digits."""
+    return "".join(
+        str(unicodedata.decimal(item, item)) for item in code if item not in _SEPARATORS and not item.isspace()
+    )
 
 
-def _for_people(wait: timedelta) -> str:
+def _format_delay(wait: timedelta) -> str:
     minutes = int(wait.total_seconds()) // 60 + 1
     return f"{minutes} minutes" if minutes <= 120 else f"{minutes // 60 + 1} hours"

@@ -1,8 +1,8 @@
-"""Logins that take a second factor, in one step or in two.
+"""Login MFA, in a single phase or in two.
 
-In two: a login that was right is kept (`local/mfa/<id>` of the root, for five minutes) and answered with what is
-missing; `sys/mfa/validate` goes on with it when the codes come. Both end here, with the same questions asked of the
-state as it is then, so that there is one way from a login to a token.
+In two-phase MFA, a successful login is stored for five minutes (`local/mfa/<id>` in the root namespace) and returns its
+MFA requirement. `sys/mfa/validate` continues it with the codes. Both forms run the same checks here against the current
+state, so there is only one path from a login to a token.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
 KEPT_S = 300
-"""How long a login waits for its second factor, in seconds."""
+"""How long a pending login waits for MFA validation, in seconds."""
 
 PENDING_PREFIX = ROOT.local("mfa")
 
@@ -51,21 +51,29 @@ _WARNING = (
     "A login request was issued that is subject to MFA validation. Please make sure to validate the login by sending"
     " another request to mfa/validate endpoint."
 )
-"""Vault's words, by which scripts know it."""
+"""Vault's exact wording, which scripts match."""
 
 _ENROL: Mapping[str, Field] = {
-    "mfa_request_id": Text("The login that waits.", required=True, secret=True),
-    "mfa_method_id": Text("The method, by its id or name.", required=True),
+    "mfa_request_id": Text(
+        "ID of the pending login, from mfa_requirement in the login response.", required=True, secret=True
+    ),
+    "mfa_method_id": Text("ID or name of the MFA method.", required=True),
 }
 _VALIDATE: Mapping[str, Field] = {
-    "mfa_request_id": Text("The login that waits.", required=True, secret=True),
-    "mfa_payload": Object("A list with the code, by the id or the name of its method.", required=True, secret=True),
+    "mfa_request_id": Text(
+        "ID of the pending login, from mfa_requirement in the login response.", required=True, secret=True
+    ),
+    "mfa_payload": Object(
+        "Map from MFA method ID or name to a list that contains the code.", required=True, secret=True
+    ),
 }
 
 
 class LoginAt(NamedTuple):
-    """Where somebody logs in: the auth method's mount, its path and namespace, the request's path; and the codes that
-    came with it. waiting: the id of the login that this goes on with, if any."""
+    """The origin of a login: the auth mount and its path, the request path, the namespace and the supplied MFA codes.
+
+    waiting: the ID of the pending login that this continues, if any.
+    """
 
     mount: Mount
     mount_path: str
@@ -75,12 +83,18 @@ class LoginAt(NamedTuple):
     waiting: str = ""
 
     def __repr__(self) -> str:
-        return f"<LoginAt {self.mount_path}>"  # whoever knows which login waits can go on with it
+        return f"<LoginAt {self.mount_path}>"  # the pending login's ID is a credential
 
 
 class _Pending(msgspec.Struct, frozen=True, kw_only=True):
-    """A login that waits. mount: the id of its auth method; path: the request's; namespace, uuid: where both are.
-    entity_id: who logs in. others: the ids of that person's other entities (`Login.other_aliases`)."""
+    """A login that awaits MFA validation.
+
+    mount: the UUID of the auth method.
+    path: the login request's path.
+    namespace, uuid: the path and UUID of the namespace.
+    entity_id: the entity that is logging in.
+    others: the IDs of the same person's other entities (`Login.other_aliases`).
+    """
 
     login: Login
     mount: str
@@ -106,47 +120,50 @@ async def second_factor(
     now: datetime,
     random_bytes: Callable[[int], bytes],
 ) -> Response | None:
-    """What is answered in place of a token: what is missing, or that a code is wrong. None when nothing is asked for,
-    or all of it was proven. identity: what the entity gives. Raises PermissionDenied."""
-    standing = await Standing.of(txn, at.scope)
-    groups, who = {group.id for group in identity.subject.groups}, {entity_id}
-    if any(one.entities for one in standing.enforcements()):
+    """Enforce MFA for a login. Return None if a token may be issued.
+
+    Otherwise return the response to send instead: the MFA requirement, or the rejection of a wrong code. Raises
+    PermissionDenied.
+    """
+    settings = await Standing.of(txn, at.scope)
+    groups, entity_ids = {group.id for group in identity.subject.groups}, {entity_id}
+    if any(item.entities for item in settings.enforcements()):
         entity = await Directory(txn.view(identity_prefix(at.scope))).entity(entity_id)
-        who |= set() if entity is None else set(entity.merged)
+        entity_ids |= set() if entity is None else set(entity.merged)
     view = txn.view(identity_prefix(at.scope))
-    subjects = {entity_id: (who, groups)} | await _other_subjects(Directory(view), login, at, entity_id)
-    asked = [
-        (one, concerned)
-        for one in standing.enforcements()
-        if (concerned := [id_ for id_, of in subjects.items() if one.concerns(at.mount.accessor, at.mount.type, *of)])
+    subjects = {entity_id: (entity_ids, groups)} | await _other_subjects(Directory(view), login, at, entity_id)
+    applicable = [
+        (item, concerned)
+        for item in settings.enforcements()
+        if (concerned := [id_ for id_, of in subjects.items() if item.concerns(at.mount.accessor, at.mount.type, *of)])
     ]
-    if not asked:
-        _done(txn, at)
+    if not applicable:
+        _delete_pending(txn, at)
         return None
     ways: dict[str, Sequence[Method]] = {}
-    for one, _ in asked:
+    for item, _ in applicable:
         # An enforcement in a child namespace may have the name of one above it, and both apply.
-        name = f"{one.name} ({one.id})" if one.name in ways else one.name
-        ways[name] = _methods(one, standing)
+        name = f"{item.name} ({item.id})" if item.name in ways else item.name
+        ways[name] = _methods(item, settings)
     if not at.codes:
-        return await _kept(txn, login, at, ways, standing, list(subjects), now=now, random_bytes=random_bytes)
+        return await _store_pending(txn, login, at, ways, settings, list(subjects), now=now, random_bytes=random_bytes)
     # Where several entities have a factor, that of the entity which an enforcement singles out counts.
-    owners = [*(id_ for ids in sorted((ids for _, ids in asked), key=len) for id_ in ids), *subjects]
+    owners = [*(id_ for ids in sorted((ids for _, ids in applicable), key=len) for id_ in ids), *subjects]
     proven = set[str]()
     for name, methods in ways.items():
         if any(method.id in proven for method in methods):
             continue
-        shown = [(method, code) for method in methods if (code := at.codes.of(method))]
-        if not shown:
+        supplied = [(method, code) for method in methods if (code := at.codes.of(method))]
+        if not supplied:
             raise PermissionDenied(
-                f"permission denied: the login enforcement {name} wants a code of"
-                f" {' or '.join(method.shown for method in methods) or 'a method that is gone: ask an operator'}"
+                f"permission denied: the login enforcement {name} requires an MFA code for"
+                f" {' or '.join(method.shown for method in methods) or 'a deleted method: ask an operator'}"
             )
-        method, code = shown[0]
+        method, code = supplied[0]
         if not await factors.prove(view, await _owner(view, owners, method.id) or entity_id, method, code, now):
             return Response(refusal=WRONG)
         proven.add(method.id)
-    _done(txn, at)
+    _delete_pending(txn, at)
     return None
 
 
@@ -170,31 +187,34 @@ async def _owner(view: StorageView, entity_ids: Sequence[str], method_id: str) -
     return ""
 
 
-def _done(txn: Transaction, at: LoginAt) -> None:
+def _delete_pending(txn: Transaction, at: LoginAt) -> None:
     if at.waiting:
         txn.view(PENDING_PREFIX).delete(at.waiting)
 
 
-WRONG = "permission denied: failed to validate: the code of the second factor is wrong"
+WRONG = "permission denied: failed to validate: the MFA code is wrong"
 
 
-def _methods(enforcement: Enforcement, standing: Standing) -> Sequence[Method]:
-    known = standing.methods
-    return [known[id_][1] for id_ in enforcement.methods if id_ in known]
+def _methods(enforcement: Enforcement, settings: Standing) -> Sequence[Method]:
+    available = settings.methods
+    return [available[id_][1] for id_ in enforcement.methods if id_ in available]
 
 
-async def _kept(
+async def _store_pending(
     txn: Transaction,
     login: Login,
     at: LoginAt,
     ways: Mapping[str, Sequence[Method]],
-    standing: Standing,
+    settings: Standing,
     entity_ids: Sequence[str],
     *,
     now: datetime,
     random_bytes: Callable[[int], bytes],
 ) -> Response:
-    """Keep a login, and say what it waits for, as Vault's `auth`. entity_ids: the login's entity, then the others."""
+    """Store a pending login and return its MFA requirement in Vault's `auth` format.
+
+    entity_ids: the login's entity, followed by the person's other entities.
+    """
     id_ = new_id(random_bytes)
     pending = _Pending(
         login=login,
@@ -210,9 +230,11 @@ async def _kept(
     txn.view(PENDING_PREFIX).put(id_, msgspec.msgpack.encode(pending))
     constraints: dict[str, Any] = {}
     for name, methods in ways.items():
-        held = {one.id for one in methods if await _owner(view, entity_ids, one.id)}
-        first = sorted(methods, key=lambda one: one.id not in held)  # clients that ask for one code take the first
-        constraints[name] = {"any": [await _shown(view, entity_ids, one, standing) for one in first]}
+        enrolled_ids = {item.id for item in methods if await _owner(view, entity_ids, item.id)}
+        ordered = sorted(
+            methods, key=lambda item: item.id not in enrolled_ids
+        )  # clients that prompt for one code use the first
+        constraints[name] = {"any": [await _describe_method(view, entity_ids, item, settings) for item in ordered]}
     auth: dict[str, Any] = {
         "client_token": "",
         "accessor": "",
@@ -231,23 +253,27 @@ async def _kept(
     return Response(auth=auth, warnings=(_WARNING,))
 
 
-async def _shown(view: StorageView, entity_ids: Sequence[str], method: Method, standing: Standing) -> dict[str, Any]:
-    """A method that would do. view: the identity store."""
-    shown = {"type": "totp", "id": method.id, "uses_passcode": True, "name": method.name}
-    enrols = method.enrols and not await _has_one(view, entity_ids, method, standing)
-    return shown | ({"self_enrollment_enabled": True} if enrols else {})
+async def _describe_method(
+    view: StorageView, entity_ids: Sequence[str], method: Method, settings: Standing
+) -> dict[str, Any]:
+    """Describe an acceptable MFA method. view: the identity store."""
+    supplied = {"type": "totp", "id": method.id, "uses_passcode": True, "name": method.name}
+    enrols = method.enrols and not await _is_enrolled(view, entity_ids, method, settings)
+    return supplied | ({"self_enrollment_enabled": True} if enrols else {})
 
 
-async def _has_one(view: StorageView, entity_ids: Sequence[str], method: Method, standing: Standing) -> bool:
-    """Whether somebody has a factor of a method, or of one that an enforcement takes in its place: who has stolen their
-    password is not to make another."""
-    same = {method.id}.union(*(one.methods for one in standing.enforcements() if method.id in one.methods))
-    return any([await _owner(view, entity_ids, id_) for id_ in same])
+async def _is_enrolled(view: StorageView, entity_ids: Sequence[str], method: Method, settings: Standing) -> bool:
+    """Return whether a person is enrolled in a method or in an alternative that an enforcement accepts.
+
+    If so, self-enrollment is denied, so that a stolen password is not enough to add a factor.
+    """
+    equivalent = {method.id}.union(*(item.methods for item in settings.enforcements() if method.id in item.methods))
+    return any([await _owner(view, entity_ids, id_) for id_ in equivalent])
 
 
 def enrolment_path() -> PathSpec:
-    """`identity/mfa/method/totp/self-enroll`: open to whoever has begun to log in and has no factor yet."""
-    enrol = OperationSpec(_enrol, "Make a factor while logging in.", _ENROL, in_turn=False)
+    """Return `identity/mfa/method/totp/self-enroll`, for users with a pending login who are not yet enrolled."""
+    enrol = OperationSpec(_enrol, "Enroll in a TOTP method during a pending login.", _ENROL, in_turn=False)
     return PathSpec(
         "mfa/method/totp/self-enroll", {Operation.UPDATE: enrol}, enrol.help, tree=True, unauthenticated=True
     )
@@ -256,63 +282,67 @@ def enrolment_path() -> PathSpec:
 async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     id_ = ctx.data["mfa_request_id"]
-    pending, scope = await _waiting(tree, id_, ctx.now)
-    standing = await Standing.of(tree, scope)
-    method = standing.method(ctx.data["mfa_method_id"])
+    pending, scope = await _load_pending(tree, id_, ctx.now)
+    settings = await Standing.of(tree, scope)
+    method = settings.method(ctx.data["mfa_method_id"])
     view = tree.view(identity_prefix(scope))
     entity = await Directory(view).moved(pending.entity_id)
     if method is None or not method.enrols or entity is None:
-        raise PermissionDenied("permission denied: nobody makes a factor of this method themselves: ask an operator")
-    if await _has_one(view, (entity.id, *pending.others), method, standing):
-        raise PermissionDenied("permission denied: there is a factor already: its code is asked for")
+        raise PermissionDenied("permission denied: this MFA method does not allow self-enrollment: ask an operator")
+    if await _is_enrolled(view, (entity.id, *pending.others), method, settings):
+        raise PermissionDenied(
+            "permission denied: you are already enrolled: provide a code for your existing MFA method"
+        )
     return Response(data=enrolled(view, method, entity, ctx.random_bytes))
 
 
 def mfa_mounts() -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
-    validate = OperationSpec(_validate, "Go on with a login that waits for a second factor.", _VALIDATE, in_turn=False)
+    """Return the system mounts to add to the router."""
+    validate = OperationSpec(
+        _validate, "Complete a pending login by validating its MFA codes.", _VALIDATE, in_turn=False
+    )
     path = PathSpec("validate", {Operation.UPDATE: validate}, validate.help, tree=True, unauthenticated=True)
-    return [SystemMount("sys/mfa/", Paths("mfa", "The second factor of logins.", (path,)), Scope.shared)]
+    return [SystemMount("sys/mfa/", Paths("mfa", "Login MFA validation.", (path,)), Scope.shared)]
 
 
 async def _validate(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     id_ = ctx.data["mfa_request_id"]
-    pending, scope = await _waiting(tree, id_, ctx.now)
+    pending, scope = await _load_pending(tree, id_, ctx.now)
     mounts = (await mount_table(tree, scope)).mounts
-    found = next(((path, mount) for path, mount in mounts.items() if mount.uuid == pending.mount), None)
-    if found is None:
-        raise PermissionDenied("permission denied: the auth method of this login is gone")
+    matched = next(((path, mount) for path, mount in mounts.items() if mount.uuid == pending.mount), None)
+    if matched is None:
+        raise PermissionDenied("permission denied: the auth method of this login has been disabled")
     codes = from_payload(ctx.data["mfa_payload"])
     if not codes:
-        raise PermissionDenied("permission denied: mfa_payload holds no code")
-    return Response(login=pending.login, login_at=LoginAt(found[1], found[0], pending.path, scope, codes, id_))
+        raise PermissionDenied("permission denied: mfa_payload contains no code")
+    return Response(login=pending.login, login_at=LoginAt(matched[1], matched[0], pending.path, scope, codes, id_))
 
 
-async def _waiting(txn: Transaction, id_: str, now: datetime) -> tuple[_Pending, Scope]:
-    """The login that waits under an id, and its namespace. Raises InvalidArgument."""
-    pending = _decoded(await txn.view(PENDING_PREFIX).get(id_)) if is_id(id_) else None
+async def _load_pending(txn: Transaction, id_: str, now: datetime) -> tuple[_Pending, Scope]:
+    """Return the pending login with an ID, and its namespace. Raises InvalidArgument."""
+    pending = _decode(await txn.view(PENDING_PREFIX).get(id_)) if is_id(id_) else None
     namespaces = await stored_namespaces(txn)
     scope = None if pending is None else namespaces.scope(pending.namespace)
     if pending is None or pending.ended(now) or scope is None or scope.uuid != pending.uuid:
         raise InvalidArgument(
-            "invalid request ID: no login of this mfa_request_id waits: it has waited for over five minutes, or was"
-            " gone on with; log in again",
+            "invalid request ID: no pending login has this mfa_request_id, because it expired after five"
+            " minutes or was already completed; log in again",
             field="mfa_request_id",
         )
     namespaces.check_open(scope)
     return pending, scope
 
 
-def _decoded(record: bytes | None) -> _Pending | None:
-    return decode_record(record, _Pending, "a login that waits")
+def _decode(record: bytes | None) -> _Pending | None:
+    return decode_record(record, _Pending, "a pending login's record")
 
 
 async def sweep(view: StorageView, now: datetime, *, limit: int) -> int:
-    """Remove up to `limit` logins that have waited in vain. view: where they are. Returns how many."""
+    """Delete up to `limit` expired pending logins and return the number deleted. view: their storage prefix."""
     removed = 0
     for id_ in await view.list("", limit=10 * limit):
-        pending = _decoded(await view.get(id_))
+        pending = _decode(await view.get(id_))
         if pending is not None and pending.ended(now):
             view.delete(id_)
             removed += 1

@@ -1,4 +1,4 @@
-"""`identity/mfa/method`: how second factors are proven, and who has one. Paths, members and answers are Vault's."""
+"""`identity/mfa/method`: TOTP methods and enrollment, with Vault's paths and parameters."""
 
 from __future__ import annotations
 
@@ -32,99 +32,111 @@ from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgu
 from holdfast.storage.transaction import Transaction
 
 _METHOD: Mapping[str, Field] = {
-    "method_name": Text("What people call it; may stand for its id.", bytes_max=128),
-    "issuer": Text("What the app shows beside the code, such as the company."),
-    "period": Duration("How long a code lasts: 30 s.", maximum=86_400),
-    "algorithm": Text("SHA1, which every app knows, SHA256 or SHA512.", bytes_max=16),
-    "digits": Integer("Of a code: 6 or 8."),
-    "skew": Integer("How many periods before and after the present one are taken: 0 or 1.", maximum=1),
-    "key_size": Integer("Of a key, in bytes: 20.", minimum=10, maximum=256),
-    "qr_size": Integer("The side of the QR code, in pixels at most; 0 for none.", maximum=2000),
-    "max_validation_attempts": Integer("How many wrong codes in a row are taken before there is a wait.", maximum=100),
-    "enable_self_enrollment": Boolean("Whether who has no factor yet makes one while logging in."),
+    "method_name": Text("Name of the method, which can be used instead of its ID.", bytes_max=128),
+    "issuer": Text("Issuer that the authenticator app displays, such as the company name."),
+    "period": Duration("Validity period of a code. Defaults to 30 seconds.", maximum=86_400),
+    "algorithm": Text("Hash algorithm: SHA1 (the default, supported by all apps), SHA256 or SHA512.", bytes_max=16),
+    "digits": Integer("Number of digits in a code: 6 or 8."),
+    "skew": Integer("Number of periods before and after the current one whose codes are accepted: 0 or 1.", maximum=1),
+    "key_size": Integer("Size of generated keys in bytes. Defaults to 20.", minimum=10, maximum=256),
+    "qr_size": Integer("Maximum width of the QR code in pixels; 0 for no QR code.", maximum=2000),
+    "max_validation_attempts": Integer(
+        "Number of consecutive wrong codes after which further attempts are delayed.", maximum=100
+    ),
+    "enable_self_enrollment": Boolean("Allow users who are not enrolled to enroll during login."),
 }
 _DEFAULTS: Mapping[str, Any] = {
     "period": 30, "algorithm": "SHA1", "digits": 6, "skew": 1, "key_size": 20, "qr_size": 200,
     "max_validation_attempts": 5, "enable_self_enrollment": False,
 }  # fmt: skip
-_OWN: Mapping[str, Field] = {"method_id": Text("The method, by its id or name.", required=True)}
-_OF_ENTITY: Mapping[str, Field] = {**_OWN, "entity_id": Text("The entity.", required=True)}
+_OWN: Mapping[str, Field] = {"method_id": Text("ID or name of the MFA method.", required=True)}
+_OF_ENTITY: Mapping[str, Field] = {**_OWN, "entity_id": Text("ID of the entity.", required=True)}
 
 
 def method_paths() -> Sequence[PathSpec]:
-    """The paths below `identity/mfa/method`."""
-    listing = {Operation.LIST: OperationSpec(_list, "List the methods, those of the namespaces above among them.")}
-    reading = OperationSpec(_read, "Read the method.")
+    """Return the paths below `identity/mfa/method`."""
+    listing = {Operation.LIST: OperationSpec(_list, "List the MFA methods, including those of parent namespaces.")}
+    reading = OperationSpec(_read, "Read an MFA method.")
     return (
-        _path("mfa/method", listing, "The ways to prove a second factor."),
+        _path("mfa/method", listing, "The MFA methods."),
         _path(
             "mfa/method/totp",
-            {**listing, Operation.UPDATE: OperationSpec(_create, "Make a method of codes by time.", _METHOD)},
-            "Codes by time.",
+            {**listing, Operation.UPDATE: OperationSpec(_create, "Create a TOTP method.", _METHOD)},
+            "TOTP (time-based one-time password) MFA methods.",
         ),
-        _path("mfa/method/totp/generate", _one(_generate, "Give the caller a factor.", _OWN)),
-        _path("mfa/method/totp/admin-generate", _one(_admin_generate, "Give an entity a factor.", _OF_ENTITY)),
-        _path("mfa/method/totp/admin-destroy", _one(_destroy, "Take an entity's factor away.", _OF_ENTITY)),
+        _path(
+            "mfa/method/totp/generate",
+            _update_operation(_generate, "Generate a TOTP secret for the calling entity.", _OWN),
+        ),
+        _path(
+            "mfa/method/totp/admin-generate",
+            _update_operation(_admin_generate, "Generate a TOTP secret for an entity.", _OF_ENTITY),
+        ),
+        _path(
+            "mfa/method/totp/admin-destroy", _update_operation(_destroy, "Delete an entity's TOTP secret.", _OF_ENTITY)
+        ),
         _path(
             "mfa/method/totp/{id}",
             {
                 Operation.READ: reading,
-                Operation.UPDATE: OperationSpec(_change, "Change what is given; keys that exist stay.", _METHOD),
-                Operation.DELETE: OperationSpec(_delete, "Delete the method."),
+                Operation.UPDATE: OperationSpec(
+                    _update, "Update a TOTP method. Existing secrets are not affected.", _METHOD
+                ),
+                Operation.DELETE: OperationSpec(_delete, "Delete a TOTP method."),
             },
         ),
         _path("mfa/method/{id}", {Operation.READ: reading}),
     )
 
 
-def _one(handler: Any, help_: str, takes: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
-    return {Operation.UPDATE: OperationSpec(handler, help_, takes)}
+def _update_operation(handler: Any, help_: str, parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
+    return {Operation.UPDATE: OperationSpec(handler, help_, parameters)}
 
 
 def _path(pattern: str, operations: Mapping[Operation, OperationSpec], help_: str = "") -> PathSpec:
-    captures = {"id": "Its id, or its name."} if "{id}" in pattern else {}
+    captures = {"id": "ID or name of the MFA method."} if "{id}" in pattern else {}
     help_ = help_ or next(iter(operations.values())).help
-    return PathSpec(pattern, operations, help_, captures=captures, tree=True)  # methods of namespaces above count
+    return PathSpec(pattern, operations, help_, captures=captures, tree=True)  # methods of parent namespaces apply too
 
 
 def store(txn: Transaction, scope: Scope, settings: Settings) -> None:
-    """Store what a namespace has set up."""
+    """Store a namespace's MFA settings."""
     txn.view(identity_prefix(scope)).put(SETTINGS_NAME, settings.encode())
 
 
 async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    method = _made(new_id(ctx.random_bytes), {**_DEFAULTS, **_given(ctx)})
+    method = _build_method(new_id(ctx.random_bytes), {**_DEFAULTS, **_supplied(ctx)})
     await _put(tree, ctx.scope, method)
     return Response(data={"method_id": method.id})
 
 
-async def _change(ctx: HandlerContext, tree: StorageView) -> Response:
+async def _update(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    before = await _own(ctx, tree)
-    await _put(tree, ctx.scope, _made(before.id, {**_members(before), **_given(ctx)}))
+    before = await _own_method(ctx, tree)
+    await _put(tree, ctx.scope, _build_method(before.id, {**_to_parameters(before), **_supplied(ctx)}))
     return Response()
 
 
-def _given(ctx: HandlerContext) -> dict[str, Any]:
+def _supplied(ctx: HandlerContext) -> dict[str, Any]:
     return {name: value for name, value in ctx.data.items() if value not in (None, "")}
 
 
-def _made(id_: str, data: Mapping[str, Any]) -> Method:
-    """Raises InvalidArgument."""
+def _build_method(id_: str, data: Mapping[str, Any]) -> Method:
+    """Validate parameters and build a method. Raises InvalidArgument."""
     algorithm = data["algorithm"].upper().replace("-", "")
     if algorithm not in ALGORITHMS:
         raise InvalidArgument(f"algorithm must be one of {', '.join(ALGORITHMS)}", field="algorithm")
     if data["digits"] not in (6, 8):
         raise InvalidArgument("digits must be 6 or 8", field="digits")
     if not data["period"]:
-        raise InvalidArgument("period must be a second or more", field="period")
+        raise InvalidArgument("period must be at least one second", field="period")
     if not data.get("issuer"):
-        raise InvalidArgument("issuer is missing: the app that holds the key shows it", field="issuer")
+        raise InvalidArgument("issuer is missing: the authenticator app displays it", field="issuer")
     check_name(data["issuer"], "issuer")
     name = data.get("method_name", "")
     if name and (not name.isprintable() or set(name) & set("/:,")):
-        raise InvalidArgument('method_name must be printable, without "/", ":" and ","', field="method_name")
+        raise InvalidArgument('method_name must be printable and must not contain "/", ":" or ","', field="method_name")
     return Method(
         id=id_,
         name=name,
@@ -140,8 +152,8 @@ def _made(id_: str, data: Mapping[str, Any]) -> Method:
     )
 
 
-def _members(method: Method) -> dict[str, Any]:
-    """A method by the members that it is made of."""
+def _to_parameters(method: Method) -> dict[str, Any]:
+    """Return a method's settings under their parameter names."""
     return {
         "method_name": method.name,
         "issuer": method.issuer,
@@ -158,84 +170,86 @@ def _members(method: Method) -> dict[str, Any]:
 
 async def _put(txn: Transaction, scope: Scope, method: Method) -> None:
     settings = await settings_of(txn, scope)
-    if method.name and any(one.name == method.name for one in settings.methods.values() if one.id != method.id):
-        raise AlreadyExists("there is a method of this name: choose another")
+    if method.name and any(item.name == method.name for item in settings.methods.values() if item.id != method.id):
+        raise AlreadyExists("an MFA method with this name already exists: choose another name")
     store(txn, scope, msgspec.structs.replace(settings, methods={**settings.methods, method.id: method}))
 
 
 async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    settings, method = await settings_of(tree, ctx.scope), await _own(ctx, tree)
-    if used := [one.name for one in settings.enforcements.values() if method.id in one.methods]:
+    settings, method = await settings_of(tree, ctx.scope), await _own_method(ctx, tree)
+    if used := [item.name for item in settings.enforcements.values() if method.id in item.methods]:
         raise FailedPrecondition(f"login enforcements use this method: {', '.join(used)}: change them first")
-    left = {id_: one for id_, one in settings.methods.items() if id_ != method.id}
-    store(tree, ctx.scope, msgspec.structs.replace(settings, methods=left))
+    remaining = {id_: item for id_, item in settings.methods.items() if id_ != method.id}
+    store(tree, ctx.scope, msgspec.structs.replace(settings, methods=remaining))
     return Response()
 
 
-async def _own(ctx: HandlerContext, txn: Transaction) -> Method:
-    """The method of the path, which must be the namespace's own. Raises NotFound."""
-    named = ctx.fields["id"]
+async def _own_method(ctx: HandlerContext, txn: Transaction) -> Method:
+    """Return the method that the path names, which must belong to this namespace. Raises NotFound."""
+    reference = ctx.fields["id"]
     for method in (await settings_of(txn, ctx.scope)).methods.values():
-        if named in (method.id, method.name):
+        if reference in (method.id, method.name):
             return method
     raise NotFound("this namespace has no such method: see identity/mfa/method")
 
 
 async def _read(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    standing = await Standing.of(tree, ctx.scope)
-    method = standing.method(ctx.fields["id"])
+    effective = await Standing.of(tree, ctx.scope)
+    method = effective.method(ctx.fields["id"])
     if method is None:
-        raise NotFound("there is no such method: see identity/mfa/method")
-    return Response(data=_shown(method, standing))
+        raise NotFound("no such method: see identity/mfa/method")
+    return Response(data=_to_response(method, effective))
 
 
-def _shown(method: Method, standing: Standing) -> dict[str, Any]:
-    scope = standing.methods[method.id][0]
-    members = _members(method)
-    name = members.pop("method_name")
+def _to_response(method: Method, effective: Standing) -> dict[str, Any]:
+    scope = effective.methods[method.id][0]
+    parameters = _to_parameters(method)
+    name = parameters.pop("method_name")
     own = {"id": method.id, "name": name, "type": "totp"}
-    return {**members, **own, "namespace_id": scope.id, "namespace_path": scope.path}
+    return {**parameters, **own, "namespace_id": scope.id, "namespace_path": scope.path}
 
 
 async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    standing = await Standing.of(tree, ctx.scope)
-    found = {id_: _shown(method, standing) for id_, (_, method) in standing.methods.items()}
-    return Response(data={"keys": list(found), "key_info": found})
+    effective = await Standing.of(tree, ctx.scope)
+    key_info = {id_: _to_response(method, effective) for id_, (_, method) in effective.methods.items()}
+    return Response(data={"keys": list(key_info), "key_info": key_info})
 
 
-# --- who has a factor
+# --- enrollment
 
 
 async def _generate(ctx: HandlerContext, tree: StorageView) -> Response:
     if not ctx.caller.entity_id:
-        raise FailedPrecondition("the token has no entity, so it is nobody's: log in, and ask with that token")
+        raise FailedPrecondition("the token has no entity: log in with an auth method and use that token")
     if ctx.caller.scope != ctx.scope:
-        raise FailedPrecondition("you are of another namespace: ask in the one that you log in to")
-    return await _made_for(ctx, tree, ctx.caller.entity_id)
+        raise FailedPrecondition(
+            "your entity belongs to another namespace: send the request in the namespace that you log in to"
+        )
+    return await _generate_for(ctx, tree, ctx.caller.entity_id)
 
 
 async def _admin_generate(ctx: HandlerContext, tree: StorageView) -> Response:
-    return await _made_for(ctx, tree, ctx.data["entity_id"])
+    return await _generate_for(ctx, tree, ctx.data["entity_id"])
 
 
-async def _made_for(ctx: HandlerContext, tree: StorageView, entity_id: str) -> Response:
-    view, method, entity = await _asked(ctx, tree, entity_id)
+async def _generate_for(ctx: HandlerContext, tree: StorageView, entity_id: str) -> Response:
+    view, method, entity = await _resolve(ctx, tree, entity_id)
     if await factors.load(view, entity.id, method.id) is not None:
-        words = f'Entity already has a secret for MFA method "{method.name}"'  # Vault's
-        return Response(warnings=(f"{words}: take it away first (admin-destroy), then make another",))
+        message = f'Entity already has a secret for MFA method "{method.name}"'  # Vault's wording
+        return Response(warnings=(f"{message}: delete it first (admin-destroy), then generate a new one",))
     return Response(data=enrolled(view, method, entity, ctx.random_bytes))
 
 
 def enrolled(view: StorageView, method: Method, entity: Entity, random_bytes: Callable[[int], bytes]) -> dict[str, str]:
-    """Give an entity a factor; what its app has to know."""
+    """Generate and store an entity's TOTP secret, and return the data for its authenticator app."""
     account = entity.aliases[0].name if entity.aliases else entity.name
     key = Key(
         secret=random_bytes(method.key_size),
         issuer=method.issuer,
-        account_name="".join(one for one in account if one.isprintable() and one != ":") or entity.id,
+        account_name="".join(item for item in account if item.isprintable() and item != ":") or entity.id,
         algorithm=method.algorithm,
         digits=method.digits,
         period_s=method.period_s,
@@ -246,20 +260,20 @@ def enrolled(view: StorageView, method: Method, entity: Entity, random_bytes: Ca
 
 
 async def _destroy(ctx: HandlerContext, tree: StorageView) -> Response:
-    view, method, entity = await _asked(ctx, tree, ctx.data["entity_id"])
+    view, method, entity = await _resolve(ctx, tree, ctx.data["entity_id"])
     if await factors.load(view, entity.id, method.id) is not None:
         view.delete(factors.factor_path(entity.id, method.id))
     return Response()
 
 
-async def _asked(ctx: HandlerContext, tree: StorageView, entity_id: str) -> tuple[StorageView, Method, Entity]:
-    """(the identity store, the method and the entity that are meant). Raises InvalidArgument."""
+async def _resolve(ctx: HandlerContext, tree: StorageView, entity_id: str) -> tuple[StorageView, Method, Entity]:
+    """Return the identity store, the requested method and the entity. Raises InvalidArgument."""
     assert isinstance(tree, Transaction)
     method = (await Standing.of(tree, ctx.scope)).method(ctx.data["method_id"])
     if method is None:
-        raise InvalidArgument("there is no such method: see identity/mfa/method", field="method_id")
+        raise InvalidArgument("no such method: see identity/mfa/method", field="method_id")
     view = tree.view(identity_prefix(ctx.scope))
     entity = await Directory(view).moved(entity_id)
     if entity is None:
-        raise InvalidArgument("there is no entity of this id in this namespace", field="entity_id")
+        raise InvalidArgument("no entity in this namespace has this ID", field="entity_id")
     return view, method, entity

@@ -1,7 +1,6 @@
-"""What is set up of second factors in a namespace: the methods, and which logins have to prove one.
+"""A namespace's MFA settings: its methods and login enforcements. They also apply to its descendants.
 
-One record of the identity store, `mfa`, since every login reads all of it. What is set up in a namespace holds for
-those below it, too.
+They are one record in the identity store, `mfa`, because every login reads all of them.
 """
 
 from __future__ import annotations
@@ -20,17 +19,17 @@ from holdfast.storage.transaction import Transaction
 SETTINGS_NAME = "mfa"
 
 METHODS_MAX = ENFORCEMENTS_MAX = 100
-"""How many of each a namespace may have."""
+"""The maximum numbers per namespace."""
 
 _BYTES_MAX = 256 * 1024
-"""How much both may be together."""
+"""The maximum size of the whole record."""
 
 
 class Method(msgspec.Struct, frozen=True, kw_only=True):
-    """A way to prove a second factor: codes by time. What its keys are like, as `Key` has it.
+    """A TOTP method. The key settings mean the same as in `Key`.
 
-    attempts_max: how many wrong codes in a row are taken before there is a wait. enrols: whether who has no factor yet
-    makes one while logging in.
+    attempts_max: the number of consecutive wrong codes before a delay.
+    enrols: whether users may self-enroll during login.
     """
 
     id: str
@@ -47,12 +46,12 @@ class Method(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def shown(self) -> str:
-        """What people call it."""
+        """The display name: the method's name, or else its ID."""
         return self.name or self.id
 
 
 class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
-    """Logins that take a second factor: by any of the methods, when any of the rest says that it is about them."""
+    """Requires one of `methods` for logins that match any of the accessors, types, groups or entities."""
 
     id: str
     name: str
@@ -63,8 +62,7 @@ class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
     entities: tuple[str, ...] = ()
 
     def concerns(self, accessor: str, type_: str, entity_ids: Container[str], groups: Container[str]) -> bool:
-        """Whether it is about a login: by the accessor and the type of the auth method, the entity with those that were
-        merged into it, and its groups."""
+        """Return whether the enforcement applies to a login. entity_ids: the entity and those merged into it."""
         return (
             accessor in self.accessors
             or type_ in self.types
@@ -74,59 +72,59 @@ class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """Both, by id and by name."""
+    """The methods by ID and the enforcements by name."""
 
     methods: dict[str, Method] = {}
     enforcements: dict[str, Enforcement] = {}
     format: int = FORMAT
 
     def encode(self) -> bytes:
-        """The stored form. Raises FailedPrecondition for too much of it."""
+        """Return the stored form. Raises FailedPrecondition if a limit is exceeded."""
         record = msgspec.msgpack.encode(self)
         if len(self.methods) > METHODS_MAX or len(self.enforcements) > ENFORCEMENTS_MAX or len(record) > _BYTES_MAX:
             raise FailedPrecondition(
-                f"a namespace may have {METHODS_MAX} methods and {ENFORCEMENTS_MAX} login enforcements, of"
-                f" {_BYTES_MAX // 1024} KiB together: name groups in place of entities"
+                f"a namespace can have at most {METHODS_MAX} MFA methods and {ENFORCEMENTS_MAX} login"
+                f" enforcements, {_BYTES_MAX // 1024} KiB in total: list groups instead of entities"
             )
         return record
 
     @classmethod
     def decode(cls, record: bytes | None) -> Settings:
-        """Nothing is set up where there is no record. Raises Corruption."""
-        return decode_record(record, cls, "the record of second factors") or _NOTHING
+        """Decode the settings; a missing record means none. Raises Corruption."""
+        return decode_record(record, cls, "the MFA settings record") or _EMPTY
 
 
-_NOTHING = Settings()
+_EMPTY = Settings()
 
 
 async def settings_of(txn: Transaction, scope: Scope) -> Settings:
-    """What a namespace has set up itself."""
+    """Return a namespace's own MFA settings."""
     return await txn.parsed(f"{identity_prefix(scope)}/{SETTINGS_NAME}", Settings.decode)
 
 
 class Standing:
-    """What holds in a namespace: its own settings, and those of the namespaces above it."""
+    """The effective MFA settings of a namespace: its own and its ancestors'."""
 
     def __init__(self, settings: Sequence[tuple[Scope, Settings]]) -> None:
         self._settings = settings
 
     @classmethod
     async def of(cls, txn: Transaction, scope: Scope) -> Standing:
-        """What holds in one namespace."""
-        above = (await stored_namespaces(txn)).from_root(scope)
-        return cls([(one, await settings_of(txn, one)) for one in above])
+        """Load the effective settings of a namespace."""
+        ancestors = (await stored_namespaces(txn)).from_root(scope)
+        return cls([(item, await settings_of(txn, item)) for item in ancestors])
 
     @property
     def methods(self) -> Mapping[str, tuple[Scope, Method]]:
-        """Every method by its id, with the namespace that has it."""
-        return {id_: (scope, one) for scope, settings in self._settings for id_, one in settings.methods.items()}
+        """All methods by ID, each with the namespace that defines it."""
+        return {id_: (scope, item) for scope, settings in self._settings for id_, item in settings.methods.items()}
 
-    def method(self, named: str) -> Method | None:
-        """The method of an id, or of a name: of two that have it the nearest one."""
+    def method(self, reference: str) -> Method | None:
+        """Return the method with an ID or name. If several have the name, the nearest namespace wins."""
         methods = [method for _, method in self.methods.values()]
-        return next((one for one in reversed(methods) if named in (one.id, one.name) and named), None)
+        return next((item for item in reversed(methods) if reference in (item.id, item.name) and reference), None)
 
     def enforcements(self) -> Iterator[Enforcement]:
-        """Every enforcement."""
+        """Yield all login enforcements."""
         for _, settings in self._settings:
             yield from settings.enforcements.values()

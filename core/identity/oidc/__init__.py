@@ -1,1 +1,1 @@
-"""Identity tokens, and Holdfast as an OpenID provider: who somebody is, signed for others to check."""
+"""Identity tokens and the OIDC provider: signed statements of an entity's identity for other systems."""

@@ -1,8 +1,9 @@
-"""What tokens say of somebody, by templates: JSON with `{{...}}` where a value is to stand. Pure.
+"""Claim templates: JSON with `{{...}}` directives in place of values.
 
     {"login": {{identity.entity.name}}, "groups": {{identity.entity.groups.names}}, "until": {{time.now.plus.1h}}}
 
-The value brings its own quotes. A fact that is not there is an empty text, list or object, as Vault's.
+A directive expands to a complete JSON value, including quotes. As in Vault, a missing attribute becomes an empty
+string, list or object.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ TEMPLATE_BYTES_MAX = 16 * 1024
 RESERVED = frozenset(
     ("iat", "aud", "exp", "iss", "sub", "namespace", "nonce", "auth_time", "at_hash", "c_hash", "azp", "jti", "nbf")
 )
-"""Claims that say what the token is, not who somebody is."""
+"""Claims that describe the token itself and that templates cannot set."""
 
 _DIRECTIVE = re.compile(r"\{\{\s*([^{}\s]+)\s*\}\}")
 _ALIAS = re.compile(r"identity\.entity\.aliases\.([^.]+)\.(id|name|metadata|custom_metadata)(?:\.(.+))?")
@@ -31,39 +32,39 @@ _NOBODY = Subject("", "")
 
 
 def check(template: str) -> None:
-    """Raise InvalidArgument for a template that gives no claims, or reserved ones."""
+    """Raise InvalidArgument if a template is invalid or sets reserved claims."""
     of(template, _NOBODY, datetime.fromtimestamp(0).astimezone())
 
 
 def of(template: str, subject: Subject, now: datetime) -> dict[str, Any]:
-    """The claims of a template for somebody. Raises InvalidArgument."""
+    """Render a template's claims for a subject. Raises InvalidArgument."""
     if not template.strip():
         return {}
-    text = _DIRECTIVE.sub(lambda found: json_codec.dumps(_value(found[1], subject, now)), template)
+    text = _DIRECTIVE.sub(lambda result: json_codec.dumps(_value(result[1], subject, now)), template)
     try:
         claims = json_codec.loads(text.encode())
     except (ValueError, RecursionError):
         claims = None
     if not isinstance(claims, dict):
         raise InvalidArgument(
-            'the template must be a JSON object, with {{...}} where a value stands, without quotes: {"name":'
-            " {{identity.entity.name}}}",
+            "the template must be a JSON object with unquoted {{...}} directives as values, such as"
+            ' {"name": {{identity.entity.name}}}',
             field="template",
         )
-    if reserved := sorted(RESERVED & claims.keys()):  # names may come out of somebody's metadata, too
+    if reserved := sorted(RESERVED & claims.keys()):  # claim names can also come from entity metadata
         raise InvalidArgument(f"a template may not set {', '.join(reserved)}", field="template")
     return claims
 
 
 def together(templates: Iterable[str], subject: Subject, now: datetime) -> dict[str, Any]:
-    """The claims of several templates. Raises InvalidArgument when two of them set one claim."""
-    found: dict[str, Any] = {}
+    """Render and merge several templates. Raises InvalidArgument if two of them set the same claim."""
+    result: dict[str, Any] = {}
     for template in templates:
         claims = of(template, subject, now)
-        if found.keys() & claims.keys():
-            raise InvalidArgument("two of the scopes set the same claim: ask for one of them", field="scope")
-        found |= claims
-    return found
+        if result.keys() & claims.keys():
+            raise InvalidArgument("two of the scopes set the same claim: request only one of them", field="scope")
+        result |= claims
+    return result
 
 
 def _value(name: str, subject: Subject, now: datetime) -> Any:
@@ -80,19 +81,19 @@ def _value(name: str, subject: Subject, now: datetime) -> Any:
             return [group.id for group in subject.groups]
     if name.startswith("identity.entity.metadata."):
         return subject.metadata.get(name.removeprefix("identity.entity.metadata."), "")
-    if found := _ALIAS.fullmatch(name):
-        return _of_alias(subject.aliases.get(found[1]), found[2], found[3])
-    if (found := _TIME.fullmatch(name)) and (shift := parse_seconds(found[2] or "0s")) is not None:
-        return int(now.timestamp() + float(shift) * (-1 if found[1] == "minus" else 1))
+    if result := _ALIAS.fullmatch(name):
+        return _of_alias(subject.aliases.get(result[1]), result[2], result[3])
+    if (result := _TIME.fullmatch(name)) and (shift := parse_seconds(result[2] or "0s")) is not None:
+        return int(now.timestamp() + float(shift) * (-1 if result[1] == "minus" else 1))
     raise InvalidArgument(
-        "there is no such template; there are identity.entity.id, name, metadata, groups.names, groups.ids and aliases,"
-        " and time.now",
+        "no such template directive; the valid ones are identity.entity.id, name, metadata, groups.names,"
+        " groups.ids and aliases, and time.now",
         field="template",
     )
 
 
-def _of_alias(alias: AliasFacts | None, member: str, key: str | None) -> Any:
-    if member in ("id", "name"):
-        return "" if alias is None or key else getattr(alias, member)
-    values: Mapping[str, str] = {} if alias is None else getattr(alias, member)
+def _of_alias(alias: AliasFacts | None, attribute: str, key: str | None) -> Any:
+    if attribute in ("id", "name"):
+        return "" if alias is None or key else getattr(alias, attribute)
+    values: Mapping[str, str] = {} if alias is None else getattr(alias, attribute)
     return dict(values) if key is None else values.get(key, "")

@@ -1,8 +1,7 @@
-"""Holdfast as an OpenID provider (OpenID Connect Core 1.0, PKCE of RFC 7636): an application sends somebody here, who
-comes back with a code, for which the application gets tokens that say who it was. Paths and answers are Vault's.
+"""The OIDC provider: the authorization code flow (OpenID Connect Core 1.0) with PKCE (RFC 7636), at Vault's paths.
 
-A code is kept for five minutes and works once. An access token is a batch token without policies: all that it opens is
-`userinfo`, which any token may ask, and which looks at what the token was made for.
+An authorization code is valid for five minutes and can be used once. An access token is a batch token without policies.
+It can therefore reach only `userinfo`, which is open to every token and checks where the token was issued.
 """
 
 from __future__ import annotations
@@ -45,69 +44,79 @@ from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, Perm
 from holdfast.storage.transaction import Transaction
 
 CODE_S = 300
-"""How long a code works, in seconds."""
+"""The lifetime of an authorization code, in seconds."""
 
 _LOOPBACK = re.compile(r"http://(localhost|127\.0\.0\.1|\[::1\])(?::[0-9]{1,5})?((?:[/?].*)?)")
 
 _AUTHORIZE: Mapping[str, Field] = {
-    "scope": Text("Separated by blanks; openid among them.", bytes_max=4096),
-    "response_type": Text("code."),
-    "client_id": Name("The application."),
-    "redirect_uri": Text("Where the person is sent back to.", bytes_max=4096),
-    "state": Text("Given back as it is.", bytes_max=8192),
-    "nonce": Text("Stands in the ID token.", bytes_max=8192),
-    "max_age": Integer("How many seconds ago the person may have logged in."),
-    "code_challenge": Text("Of PKCE.", bytes_max=128),
-    "code_challenge_method": Text("plain or S256."),
+    "scope": Text("Space-separated list of scopes. Must include openid.", bytes_max=4096),
+    "response_type": Text("OAuth 2.0 response type. Must be code."),
+    "client_id": Name("Client ID of the application."),
+    "redirect_uri": Text("URI to which the user is redirected with the authorization code.", bytes_max=4096),
+    "state": Text("Opaque value that is returned unchanged.", bytes_max=8192),
+    "nonce": Text("Value to include as the nonce claim of the ID token.", bytes_max=8192),
+    "max_age": Integer("Maximum time since the user logged in, in seconds."),
+    "code_challenge": Text("PKCE code challenge (RFC 7636).", bytes_max=128),
+    "code_challenge_method": Text("PKCE challenge method: plain or S256."),
 }
 _REDEEM: Mapping[str, Field] = {
-    "grant_type": Text("authorization_code."),
-    "code": Text("What the person came back with.", bytes_max=256, secret=True),
-    "redirect_uri": Text("As it was when the code was asked for.", bytes_max=4096),
-    "client_id": Name("The application, unless it is in the header."),
-    "client_secret": Text("Its secret, unless it is in the header.", secret=True),
-    "code_verifier": Text("Of PKCE.", bytes_max=128, secret=True),
+    "grant_type": Text("OAuth 2.0 grant type. Must be authorization_code."),
+    "code": Text("Authorization code from the authorize endpoint.", bytes_max=256, secret=True),
+    "redirect_uri": Text("The redirect_uri of the authorization request.", bytes_max=4096),
+    "client_id": Name("Client ID, unless it is sent in the Authorization header."),
+    "client_secret": Text("Client secret, unless it is sent in the Authorization header.", secret=True),
+    "code_verifier": Text("PKCE code verifier (RFC 7636).", bytes_max=128, secret=True),
 }
 
 
-class _Refused(Exception):
-    """What an application is told, by the error codes of OAuth 2.0. status: of HTTP."""
+class _OAuthError(Exception):
+    """An OAuth 2.0 error response. status: the HTTP status."""
 
-    def __init__(self, error: str, why: str, status: int = 400) -> None:
+    def __init__(self, error: str, description: str, status: int = 400) -> None:
         super().__init__(error)
-        self._said = {"error": error, "error_description": why}
+        self._body = {"error": error, "error_description": description}
         self._status = status
 
     def answer(self, state: str = "") -> Response:
-        """The answer. state: of the person's way here and back."""
-        return as_json(self._said | ({"state": state} if state else {}), self._status)
+        """Return the error response. state: the `state` parameter of the authorization request."""
+        return as_json(self._body | ({"state": state} if state else {}), self._status)
 
 
 def codes_prefix(scope: Scope) -> str:
-    """Where the codes of a namespace are."""
+    """Return the storage prefix of a namespace's authorization codes."""
     return scope.local("oidc-code")
 
 
 class ProviderPaths:
-    """batch: makes access tokens."""
+    """Serves the OIDC provider's protocol endpoints. batch: issues access tokens."""
 
     def __init__(self, batch: BatchTokens | None) -> None:
         self._batch = batch
 
     def paths(self) -> Sequence[PathSpec]:
-        """The paths that applications and people use."""
-        base, captures = "oidc/provider/{name}", {"name": "The provider."}
-        authorize = OperationSpec(_authorize, "Have a code for an application.", _AUTHORIZE, writes=True, in_turn=False)
-        redeem = OperationSpec(self._token, "Have tokens for a code.", _REDEEM, in_turn=False)
-        userinfo = OperationSpec(_userinfo, "Who the access token is about.", reads=True)
+        """Return the discovery, keys, authorize, token and userinfo paths."""
+        base, captures = "oidc/provider/{name}", {"name": "Name of the OIDC provider."}
+        authorize = OperationSpec(
+            _authorize,
+            "Request an authorization code for a client application.",
+            _AUTHORIZE,
+            writes=True,
+            in_turn=False,
+        )
+        redeem = OperationSpec(
+            self._token, "Exchange an authorization code for an ID token and an access token.", _REDEEM, in_turn=False
+        )
+        userinfo = OperationSpec(_userinfo, "Return the claims about the user of an access token.", reads=True)
         reading = {
-            "/.well-known/openid-configuration": OperationSpec(_discovery, "What applications need to know."),
-            "/.well-known/keys": OperationSpec(_keys, "The public keys."),
+            "/.well-known/openid-configuration": OperationSpec(
+                _discovery, "Read the provider's OpenID Connect discovery document."
+            ),
+            "/.well-known/keys": OperationSpec(_keys, "Read the public signing keys as a JWKS."),
         }
         return (
             *(
-                PathSpec(base + path, {Operation.READ: one}, one.help, captures=captures, unauthenticated=True)
-                for path, one in reading.items()
+                PathSpec(base + path, {Operation.READ: item}, item.help, captures=captures, unauthenticated=True)
+                for path, item in reading.items()
             ),
             PathSpec(
                 f"{base}/authorize",
@@ -135,35 +144,39 @@ class ProviderPaths:
 
     async def _token(self, ctx: HandlerContext, tree: StorageView) -> Response:
         assert isinstance(tree, Transaction)
-        assert self._batch is not None, "only a whole core serves this"
+        assert self._batch is not None, "only a complete core serves this path"
         try:
-            return await self._redeemed(ctx, tree, self._batch)
-        except _Refused as refused:
+            return await self._exchange_code(ctx, tree, self._batch)
+        except _OAuthError as refused:
             return refused.answer()
 
-    async def _redeemed(self, ctx: HandlerContext, txn: Transaction, batch: BatchTokens) -> Response:
+    async def _exchange_code(self, ctx: HandlerContext, txn: Transaction, batch: BatchTokens) -> Response:
         store, data = Store(txn.view(ctx.scope.shared())), ctx.data
         client = await store.client_of(data["client_id"])
         if client is None or not hmac.compare_digest(client.secret.encode(), data["client_secret"].encode()):
-            raise _Refused("invalid_client", "the client or its secret is wrong", 401)
+            raise _OAuthError("invalid_client", "the client ID or client secret is wrong", 401)
         if data["grant_type"] != "authorization_code":
-            raise _Refused("unsupported_grant_type", "grant_type must be authorization_code")
-        code = await _taken(ctx, txn, data["code"])
+            raise _OAuthError("unsupported_grant_type", "grant_type must be authorization_code")
+        code = await _consume_code(ctx, txn, data["code"])
         if code is None or (code.provider, code.client_id) != (ctx.fields["name"], client.id):
-            raise _Refused("invalid_grant", "the code is not valid: it has ended, was used, or is another client's")
+            raise _OAuthError(
+                "invalid_grant", "the code is not valid: it has expired, was already used, or belongs to another client"
+            )
         if code.redirect_uri != data["redirect_uri"]:
-            raise _Refused("invalid_grant", "redirect_uri is not that which the code was asked for with")
-        if not _proves(code, data["code_verifier"]):
-            raise _Refused("invalid_grant", "code_verifier does not fit the code_challenge")
+            raise _OAuthError("invalid_grant", "redirect_uri does not match the authorization request")
+        if not _verify_pkce(code, data["code_verifier"]):
+            raise _OAuthError("invalid_grant", "code_verifier does not match the code_challenge")
         subject = await _subject(txn, ctx.scope, code.entity_id)
         if subject is None:
-            raise _Refused("invalid_grant", "the person may not log in any more")
+            raise _OAuthError("invalid_grant", "the user's entity is disabled or deleted")
         provider = await store.provider(code.provider)
-        if provider is None or not await _serves(store, provider, client, subject):
-            raise _Refused("invalid_grant", "the provider does not serve the client, or not for this person, any more")
+        if provider is None or not await _is_allowed(store, provider, client, subject):
+            raise _OAuthError(
+                "invalid_grant", "the provider no longer allows this client, or the user is no longer assigned to it"
+            )
         key = await store.key(client.key)
         if key is None or not {client.id, EVERY} & set(key.allowed):
-            raise _Refused("invalid_client", "the client's signing key does not allow it", 401)
+            raise _OAuthError("invalid_client", "the client is not in allowed_client_ids of its signing key", 401)
         entry = TokenEntry(
             accessor="",
             type="batch",
@@ -175,7 +188,7 @@ class ProviderPaths:
             metadata={"client_id": client.id, "entity_id": code.entity_id, "scopes": " ".join(code.scopes)},
         )
         access, now = batch.seal(entry, ctx.scope), int(ctx.now.timestamp())
-        said = {
+        payload = {
             **await _claims(store, code.scopes, subject, ctx.now),
             "iss": await issuer_of(store, ctx.scope, provider.issuer, f"/provider/{code.provider}"),
             "sub": code.entity_id,
@@ -192,52 +205,56 @@ class ProviderPaths:
             {
                 "access_token": access,
                 "token_type": "Bearer",
-                "id_token": signing.sign(key, said),
+                "id_token": signing.sign(key, payload),
                 "expires_in": client.access_token_s,
             }
         )
 
 
-# --- people
+# --- authorization endpoint
 
 
 async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     try:
-        return await _authorized(ctx, tree)
-    except _Refused as refused:
+        return await _issue_code(ctx, tree)
+    except _OAuthError as refused:
         return refused.answer(ctx.data["state"])
 
 
-async def _authorized(ctx: HandlerContext, txn: Transaction) -> Response:
+async def _issue_code(ctx: HandlerContext, txn: Transaction) -> Response:
     store, data, name = Store(txn.view(ctx.scope.shared())), ctx.data, ctx.fields["name"]
     provider, client = await store.provider(name), await store.client_of(data["client_id"])
     if provider is None:
-        raise NotFound("there is no such provider: see identity/oidc/provider")
+        raise NotFound("no such provider: see identity/oidc/provider")
     if client is None or not {client.id, EVERY} & set(provider.allowed):
-        raise _Refused("invalid_client_id", "the provider serves no such client")
-    if not any(_same_uri(data["redirect_uri"], known) for known in client.redirect_uris):
-        raise _Refused("invalid_redirect_uri", "redirect_uri is none of the client's redirect_uris")
+        raise _OAuthError("invalid_client_id", "the client does not exist, or the provider does not allow it")
+    if not any(_same_uri(data["redirect_uri"], registered) for registered in client.redirect_uris):
+        raise _OAuthError("invalid_redirect_uri", "redirect_uri is not one of the client's redirect_uris")
     if not data["response_type"]:
-        raise _Refused("invalid_request", "response_type is missing: it must be code")
+        raise _OAuthError("invalid_request", "response_type is missing: it must be code")
     if data["response_type"] != "code":
-        raise _Refused("unsupported_response_type", "response_type must be code")
+        raise _OAuthError("unsupported_response_type", "response_type must be code")
     scopes = tuple(dict.fromkeys(data["scope"].split()))
     if "openid" not in scopes:
-        raise _Refused("invalid_request", "scope must hold openid")
+        raise _OAuthError("invalid_request", "scope must include openid")
     method = data["code_challenge_method"] or ("plain" if data["code_challenge"] else "")
     if method not in ("", "plain", "S256") or bool(method) != bool(data["code_challenge"]):
-        raise _Refused("invalid_request", "code_challenge_method must be plain or S256, with a code_challenge")
+        raise _OAuthError(
+            "invalid_request", "code_challenge_method must be plain or S256, and requires a code_challenge"
+        )
     if not client.secret and not method:
-        raise _Refused("invalid_request", "a public client takes PKCE: send a code_challenge")
+        raise _OAuthError("invalid_request", "a public client must use PKCE: send a code_challenge")
     caller, subject = ctx.caller, ctx.caller.facts
     if not caller.entity_id or caller.scope != ctx.scope or not isinstance(subject, Subject):
-        raise _Refused("access_denied", "the token has no entity of this namespace: log in, and ask with that token")
-    if not await _assigned(store, client, subject):
-        raise _Refused("access_denied", "the client is not for this person: see its assignments")
-    logged_in = await _logged_in(txn, caller)
+        raise _OAuthError(
+            "access_denied", "the token has no entity in this namespace: log in with an auth method and use that token"
+        )
+    if not await _is_assigned(store, client, subject):
+        raise _OAuthError("access_denied", "the user is not assigned to this client: see the client's assignments")
+    logged_in = await _login_time(txn, caller)
     if data["max_age"] is not None and ctx.now - logged_in > timedelta(seconds=data["max_age"]):
-        raise _Refused("max_age_violation", "the person has logged in too long ago, and has to do so again")
+        raise _OAuthError("max_age_violation", "the user logged in more than max_age ago and must log in again")
     text = ctx.random_bytes(32).hex()
     code = Code(
         provider=name, client_id=client.id, entity_id=caller.entity_id, redirect_uri=data["redirect_uri"],
@@ -248,49 +265,51 @@ async def _authorized(ctx: HandlerContext, txn: Transaction) -> Response:
     return as_json({"code": text, "state": data["state"]})
 
 
-def _same_uri(given: str, known: str) -> bool:
-    """Whether a redirect URI is one that is known. Programs on the person's machine take any port (RFC 8252, 7.3)."""
-    if given == known:
+def _same_uri(requested: str, registered: str) -> bool:
+    """Return whether a redirect URI matches a registered one. Loopback URIs may use any port (RFC 8252, 7.3)."""
+    if requested == registered:
         return True
-    # By the text: browsers and parsers differ over what the host of "http://a\@localhost" is.
-    one, other = _LOOPBACK.fullmatch(given), _LOOPBACK.fullmatch(known)
-    return one is not None and other is not None and one.groups() == other.groups()
+    # Compare as strings: browsers and parsers disagree about the host of "http://a\@localhost".
+    item, other = _LOOPBACK.fullmatch(requested), _LOOPBACK.fullmatch(registered)
+    return item is not None and other is not None and item.groups() == other.groups()
 
 
-async def _logged_in(txn: Transaction, caller: Caller) -> datetime:
-    """When a person has logged in: before the token that they ask with was made, where that was made with another."""
+async def _login_time(txn: Transaction, caller: Caller) -> datetime:
+    """Return the caller's login time: the creation time of the oldest ancestor of its token."""
     entry: TokenEntry = caller.token
     view = txn.view(tokens_prefix(caller.scope))
-    while entry.parent and (above := await entry_at(view, entry.parent)) is not None:
-        entry = above
+    while entry.parent and (parent := await entry_at(view, entry.parent)) is not None:
+        entry = parent
     return entry.created
 
 
-async def _serves(store: Store, provider: Provider, client: Client, subject: Subject) -> bool:
-    return bool({client.id, EVERY} & set(provider.allowed)) and await _assigned(store, client, subject)
+async def _is_allowed(store: Store, provider: Provider, client: Client, subject: Subject) -> bool:
+    return bool({client.id, EVERY} & set(provider.allowed)) and await _is_assigned(store, client, subject)
 
 
-async def _assigned(store: Store, client: Client, subject: Subject) -> bool:
+async def _is_assigned(store: Store, client: Client, subject: Subject) -> bool:
     groups = {group.id for group in subject.groups}
     for name in client.assignments:
-        found = await store.assignment(name)
-        if found is None:
+        record = await store.assignment(name)
+        if record is None:
             continue
-        if {subject.id, EVERY} & set(found.entity_ids) or (groups | {EVERY}) & set(found.group_ids):
+        if {subject.id, EVERY} & set(record.entity_ids) or (groups | {EVERY}) & set(record.group_ids):
             return True
     return False
 
 
-# --- applications
+# --- token, userinfo and discovery endpoints
 
 
 def _name_of(code: str) -> str:
-    """What a code is kept under."""
+    """Return the storage key of an authorization code."""
     return hashlib.sha256(code.encode(errors="surrogatepass")).hexdigest()
 
 
-async def _taken(ctx: HandlerContext, txn: Transaction, text: str) -> Code | None:
-    """What a code stands for. It works once, whatever comes of it."""
+async def _consume_code(ctx: HandlerContext, txn: Transaction, text: str) -> Code | None:
+    """Delete an authorization code and return its grant if it is still valid. A code works once, even if the exchange
+    fails.
+    """
     view = txn.view(codes_prefix(ctx.scope))
     record = await view.get(_name_of(text))
     if record is None:
@@ -300,28 +319,28 @@ async def _taken(ctx: HandlerContext, txn: Transaction, text: str) -> Code | Non
     return code if ctx.now < code.created + timedelta(seconds=CODE_S) else None
 
 
-def _proves(code: Code, verifier: str) -> bool:
+def _verify_pkce(code: Code, verifier: str) -> bool:
     if not code.method:
         return not verifier
     if not re.fullmatch(r"[A-Za-z0-9._~-]{43,128}", verifier):
         return False
-    shown = verifier if code.method == "plain" else _text(hashlib.sha256(verifier.encode()).digest())
-    return hmac.compare_digest(shown.encode(), code.challenge.encode())
+    challenge = verifier if code.method == "plain" else _base64url(hashlib.sha256(verifier.encode()).digest())
+    return hmac.compare_digest(challenge.encode(), code.challenge.encode())
 
 
 def _half_hash(text: str, algorithm: str) -> str:
-    """The first half of a hash, which ties an ID token to what came with it."""
+    """Return the left half of a hash, for the `at_hash` and `c_hash` claims."""
     name = {"256": "sha256", "384": "sha384"}.get(algorithm[-3:], "sha512")
     digest = hashlib.new(name, text.encode()).digest()
-    return _text(digest[: len(digest) // 2])
+    return _base64url(digest[: len(digest) // 2])
 
 
-def _text(raw: bytes) -> str:
+def _base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).decode().rstrip("=")
 
 
 async def _subject(txn: Transaction, scope: Scope, entity_id: str) -> Subject | None:
-    """Who somebody is now; None when they may not log in."""
+    """Return an entity's current attributes, or None if it is disabled or deleted."""
     try:
         return (await policies_of(txn.view(identity_prefix(scope)), entity_id)).subject
     except PermissionDenied:
@@ -329,39 +348,48 @@ async def _subject(txn: Transaction, scope: Scope, entity_id: str) -> Subject | 
 
 
 async def _claims(store: Store, scopes: Sequence[str], subject: Subject, now: datetime) -> dict[str, Any]:
-    found = [await store.get(f"scope/{name}", ClaimScope) for name in scopes]
+    record = [await store.get(f"scope/{name}", ClaimScope) for name in scopes]
     try:
-        return claims.together([scope.template for scope in found if scope is not None], subject, now)
+        return claims.together([scope.template for scope in record if scope is not None], subject, now)
     except InvalidArgument as error:
-        raise _Refused("invalid_scope", error.message) from None
+        raise _OAuthError("invalid_scope", error.message) from None
 
 
 async def _userinfo(ctx: HandlerContext, view: StorageView) -> Response:
     token: TokenEntry = ctx.caller.token
     if token.path != f"identity/oidc/provider/{ctx.fields['name']}/token" or ctx.caller.scope != ctx.scope:
-        return as_json({"error": "invalid_token", "error_description": "this is no access token of the provider"}, 401)
-    store, said = Store(view), token.metadata
-    client, provider = await store.client_of(said["client_id"]), await store.provider(ctx.fields["name"])
+        return as_json(
+            {"error": "invalid_token", "error_description": "the token is not an access token of this provider"}, 401
+        )
+    store, payload = Store(view), token.metadata
+    client, provider = await store.client_of(payload["client_id"]), await store.provider(ctx.fields["name"])
     if client is None or provider is None:
-        return as_json({"error": "invalid_token", "error_description": "the client or the provider is gone"}, 401)
+        return as_json(
+            {"error": "invalid_token", "error_description": "the client or the provider has been deleted"}, 401
+        )
     try:
-        subject = (await policies_of(store_of(view), said["entity_id"])).subject
-        if not await _serves(store, provider, client, subject):
-            raise PermissionDenied("permission denied: the client is not for this person any more")
-        return as_json({**await _claims(store, said["scopes"].split(), subject, ctx.now), "sub": said["entity_id"]})
-    except _Refused as refused:
+        subject = (await policies_of(store_of(view), payload["entity_id"])).subject
+        if not await _is_allowed(store, provider, client, subject):
+            raise PermissionDenied("permission denied: the user is no longer assigned to this client")
+        return as_json(
+            {**await _claims(store, payload["scopes"].split(), subject, ctx.now), "sub": payload["entity_id"]}
+        )
+    except _OAuthError as refused:
         return refused.answer()
     except HoldfastError as error:
         if not isinstance(error, PermissionDenied):
             raise
-        return as_json({"error": "access_denied", "error_description": "the person may not log in there any more"}, 403)
+        return as_json(
+            {"error": "access_denied", "error_description": "the user is no longer allowed to log in to this client"},
+            403,
+        )
 
 
 async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
     store, name = Store(view), ctx.fields["name"]
     provider = await store.provider(name)
     if provider is None:
-        raise NotFound("there is no such provider: see identity/oidc/provider")
+        raise NotFound("no such provider: see identity/oidc/provider")
     issuer = await issuer_of(store, ctx.scope, provider.issuer, f"/provider/{name}")
     base = issuer.partition("/v1/")[0]
     return as_json(
@@ -389,8 +417,8 @@ async def _keys(ctx: HandlerContext, view: StorageView) -> Response:
     store = Store(view)
     provider = await store.provider(ctx.fields["name"])
     if provider is None:
-        raise NotFound("there is no such provider: see identity/oidc/provider")
+        raise NotFound("no such provider: see identity/oidc/provider")
     clients = [await store.get(f"client/{name}", Client) async for name in scan(store.view, "client")]
-    allowed = [one for one in clients if one is not None and {one.id, EVERY} & set(provider.allowed)]
-    keys = [await store.key(name) for name in sorted({one.key for one in allowed})]
+    allowed = [item for item in clients if item is not None and {item.id, EVERY} & set(provider.allowed)]
+    keys = [await store.key(name) for name in sorted({item.key for item in allowed})]
     return as_json(signing.shown([key for key in keys if key is not None], ctx.now))

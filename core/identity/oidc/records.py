@@ -1,13 +1,13 @@
-"""What is stored of identity tokens and of the OpenID provider, in the identity store of a namespace.
+"""The stored records of identity tokens and the OIDC provider, in a namespace's identity store.
 
-oidc/config                 what tokens say who has issued them
-oidc/key/<name>             a signing key, the one that follows it, and those that still verify
-oidc/role/<name>            what an identity token says, and by which key
-oidc/scope/<name>           claims that an application may ask for
-oidc/assignment/<name>      who may use an application
-oidc/client/<name>          an application
-oidc/client-id/<id>         the name of the application
-oidc/provider/<name>        which applications and scopes go by one address
+oidc/config                 the issuer
+oidc/key/<name>             a named key: the current, next and retired signing keys
+oidc/role/<name>            the claims, key and TTL of an identity token
+oidc/scope/<name>           claims that a client may request
+oidc/assignment/<name>      the entities and groups that may use a client
+oidc/client/<name>          a client application
+oidc/client-id/<id>         the client's name
+oidc/provider/<name>        the clients and scopes of one issuer URL
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ DAY_S = 86_400
 EVERY = "*"
 
 DEFAULT = "default"
-"""The key and the provider that are there from the beginning."""
+"""The name of the built-in key and provider."""
 
 ALLOW_ALL = "allow_all"
-"""The assignment of everybody."""
+"""The built-in assignment that matches everyone."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """issuer: scheme, host and port of the cluster as applications reach it."""
+    """A namespace's OIDC configuration. issuer: the cluster's scheme, host and port as clients reach it."""
 
     issuer: str = ""
 
 
 class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A private key, PKCS #8 in DER. id: names it in tokens. until: how long it is shown once it signs no more."""
+    """A private key in PKCS #8 DER. id: its `kid`. until: when a retired key stops being published."""
 
     id: str
     private: bytes
@@ -50,8 +50,13 @@ class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True):
-    """A named key. present signs; next is shown already, so that nobody meets a key that they could not have known;
-    past ones are shown for verification_s more seconds. allowed: the ids of the clients that may use it."""
+    """A named key.
+
+    present: the key that signs.
+    next: published in advance, so that verifiers know it before it signs.
+    past: retired keys, published for `verification_s` more seconds.
+    allowed: the client IDs that may use the key.
+    """
 
     algorithm: str
     rotation_s: int
@@ -64,7 +69,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """What an identity token is like."""
+    """The settings of an identity token."""
 
     key: str
     client_id: str
@@ -73,21 +78,21 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClaimScope(msgspec.Struct, frozen=True, kw_only=True):
-    """Claims by a template."""
+    """A scope: a template of claims."""
 
     template: str = ""
     description: str = ""
 
 
 class Assignment(msgspec.Struct, frozen=True, kw_only=True):
-    """Who may use an application: any of them."""
+    """The entities and groups that may use a client. Matching any of them is sufficient."""
 
     entity_ids: tuple[str, ...] = ()
     group_ids: tuple[str, ...] = ()
 
 
 class Client(msgspec.Struct, frozen=True, kw_only=True):
-    """An application. secret: empty for a public one, which has none."""
+    """A client application. secret: empty for a public client."""
 
     id: str
     secret: str
@@ -102,7 +107,7 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Provider(msgspec.Struct, frozen=True, kw_only=True):
-    """issuer: in place of the configuration's. allowed: ids of clients. scopes: names."""
+    """An OIDC provider. issuer: overrides the configured issuer. allowed: client IDs. scopes: scope names."""
 
     issuer: str = ""
     allowed: tuple[str, ...] = ()
@@ -110,7 +115,7 @@ class Provider(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):
-    """What an authorization code stands for, until it is used once."""
+    """The grant behind a single-use authorization code."""
 
     provider: str
     client_id: str
@@ -124,25 +129,25 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     created: datetime
 
     def __repr__(self) -> str:
-        return f"<Code for {self.client_id}>"  # a plain challenge is what proves it
+        return f"<Code for {self.client_id}>"  # a plain challenge equals its verifier
 
 
 T = TypeVar("T", Config, Key, Role, ClaimScope, Assignment, Client, Provider, Code)
 
 
 def decode(record: bytes, kind: type[T]) -> T:
-    """Raises Corruption."""
-    return decode_record(record, kind, "a record of the OpenID provider")
+    """Decode a stored record. Raises Corruption."""
+    return decode_record(record, kind, "an OIDC provider record")
 
 
 class Store:
-    """Records by folder and name. view: the core's part of the namespace."""
+    """Reads and writes OIDC records. view: the namespace's core prefix."""
 
     def __init__(self, view: StorageView) -> None:
         self.view = store_of(view, "oidc")
 
     async def get(self, path: str, kind: type[T]) -> T | None:
-        """The record at a path."""
+        """Return the record at a path, or None."""
         record = await self.view.get(path)
         return None if record is None else decode(record, kind)
 
@@ -151,27 +156,27 @@ class Store:
         self.view.put(path, msgspec.msgpack.encode(record))
 
     async def key(self, name: str) -> Key | None:
-        """A signing key."""
+        """Return a named key, or None."""
         return await self.get(f"key/{name}", Key)
 
     async def client_of(self, client_id: str) -> Client | None:
-        """The application of an id."""
+        """Return the client with a client ID, or None."""
         if not client_id or "/" in client_id or client_id in (".", ".."):
             return None
         name = await self.view.get(f"client-id/{client_id}")
         return None if name is None else await self.get(f"client/{name.decode()}", Client)
 
     async def provider(self, name: str) -> Provider | None:
-        """A provider. The default one is there without a record, for every application."""
-        found = await self.get(f"provider/{name}", Provider)
-        return found or (Provider(allowed=(EVERY,)) if name == DEFAULT else None)
+        """Return a provider, or None. The default provider exists without a record and allows every client."""
+        stored = await self.get(f"provider/{name}", Provider)
+        return stored or (Provider(allowed=(EVERY,)) if name == DEFAULT else None)
 
     async def assignment(self, name: str) -> Assignment | None:
-        """An assignment; that of everybody is always there."""
+        """Return an assignment, or None. `allow_all` always exists."""
         if name == ALLOW_ALL:
             return Assignment(entity_ids=(EVERY,), group_ids=(EVERY,))
         return await self.get(f"assignment/{name}", Assignment)
 
     async def config(self) -> Config:
-        """What is set for the namespace."""
+        """Return the namespace's OIDC configuration."""
         return await self.get("config", Config) or Config()

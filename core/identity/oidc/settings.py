@@ -1,4 +1,5 @@
-"""`identity/oidc`: signing keys, roles, scopes, assignments, clients and providers. Paths and members are Vault's."""
+"""`identity/oidc`: manages keys, roles, scopes, assignments, clients and providers, with Vault's paths and
+parameters."""
 
 from __future__ import annotations
 
@@ -44,84 +45,118 @@ Write = Callable[[HandlerContext, Store, str], Awaitable[None]]
 Show = Callable[[HandlerContext, Store, str], Awaitable[dict[str, Any] | None]]
 
 
-_ISSUER = Text("Scheme, host and port at which applications reach the cluster, such as https://vault.example:8200.")
+_ISSUER = Text("Scheme, host and port at which clients reach the cluster, such as https://vault.example:8200.")
 _KEY: Mapping[str, Field] = {
-    "algorithm": Text("Of its signatures.", choices=signing.ALGORITHMS),
-    "rotation_period": Duration("How often another key signs: every 24 hours."),
-    "verification_ttl": Duration("How long a key is shown once it signs no more: 24 hours."),
-    "allowed_client_ids": Texts("Of the roles and clients that may use it; * for all.", default=None),
+    "algorithm": Text("Signing algorithm.", choices=signing.ALGORITHMS),
+    "rotation_period": Duration("Interval between key rotations. Defaults to 24 hours."),
+    "verification_ttl": Duration(
+        "How long a public key stays published after it is rotated out. Defaults to 24 hours."
+    ),
+    "allowed_client_ids": Texts("Client IDs of the roles and clients that may use the key; * for all.", default=None),
 }
 _ROLE: Mapping[str, Field] = {
-    "key": fields.Name("The signing key."),
-    "template": Text("Claims, as JSON or in base64.", bytes_max=2 * claims.TEMPLATE_BYTES_MAX),
-    "client_id": Text("What the token is for, its audience; one is made up when not given."),
-    "ttl": Duration("How long a token lives: 24 hours."),
+    "key": fields.Name("Name of the signing key."),
+    "template": Text(
+        "Template of the claims, as JSON, optionally base64-encoded.", bytes_max=2 * claims.TEMPLATE_BYTES_MAX
+    ),
+    "client_id": Text("Audience (aud claim) of the tokens. Generated if omitted."),
+    "ttl": Duration("TTL of the identity tokens. Defaults to 24 hours."),
 }
-_SCOPE: Mapping[str, Field] = {"template": _ROLE["template"], "description": Text("For people.")}
+_SCOPE: Mapping[str, Field] = {
+    "template": _ROLE["template"],
+    "description": Text("Human-readable description of the scope."),
+}
 _ASSIGNMENT: Mapping[str, Field] = {
-    "entity_ids": Texts("Entities; * for all.", default=None),
-    "group_ids": Texts("Groups; * for all.", default=None),
+    "entity_ids": Texts("IDs of the assigned entities; * for all.", default=None),
+    "group_ids": Texts("IDs of the assigned groups; * for all.", default=None),
 }
 _CLIENT: Mapping[str, Field] = {
-    "key": fields.Name("The signing key."),
-    "redirect_uris": Texts("Where people may be sent back to.", default=None),
-    "assignments": fields.Names("Who may use it; allow_all for everybody.", default=None),
-    "client_type": Text("confidential, with a secret, or public; it stays.", choices=("confidential", "public")),
-    "id_token_ttl": Duration("How long an ID token lives: 24 hours."),
-    "access_token_ttl": Duration("How long an access token lives: 24 hours."),
+    "key": fields.Name("Name of the signing key."),
+    "redirect_uris": Texts("Allowed redirect URIs.", default=None),
+    "assignments": fields.Names(
+        "Assignments that define who may use the client; allow_all for everyone.", default=None
+    ),
+    "client_type": Text(
+        "confidential (with a client secret) or public. Cannot be changed later.", choices=("confidential", "public")
+    ),
+    "id_token_ttl": Duration("TTL of ID tokens. Defaults to 24 hours."),
+    "access_token_ttl": Duration("TTL of access tokens. Defaults to 24 hours."),
 }
 _PROVIDER: Mapping[str, Field] = {
     "issuer": _ISSUER,
-    "allowed_client_ids": Texts("The clients that may use it; * for all.", default=None),
-    "scopes_supported": fields.Names("Names of scopes.", default=None),
+    "allowed_client_ids": Texts("Client IDs that may use the provider; * for all.", default=None),
+    "scopes_supported": fields.Names("Names of the scopes that clients may request.", default=None),
 }
 
 
 def settings_paths() -> Sequence[PathSpec]:
-    """The paths that set things up."""
-    rotate = OperationSpec(_rotate, "Have the next key sign.", {"verification_ttl": _KEY["verification_ttl"]})
+    """Return the OIDC configuration paths."""
+    rotate = OperationSpec(_rotate, "Rotate a signing key.", {"verification_ttl": _KEY["verification_ttl"]})
     return (
         PathSpec(
             "oidc/config",
             {
-                Operation.READ: OperationSpec(_read_config, "Read it."),
-                Operation.UPDATE: OperationSpec(_write_config, "Set it.", {"issuer": _ISSUER}),
+                Operation.READ: OperationSpec(_read_config, "Read the OIDC issuer."),
+                Operation.UPDATE: OperationSpec(_write_config, "Set the OIDC issuer.", {"issuer": _ISSUER}),
             },
-            "What tokens say who has issued them.",
+            "The issuer of identity tokens and of the OIDC providers.",
         ),
-        PathSpec("oidc/key/{name}/rotate", {Operation.UPDATE: rotate}, rotate.help, captures={"name": "The key."}),
-        *_kind("key", _KEY, _write_key, _show_key, "Signing keys."),
-        *_kind("role", _ROLE, _write_role, _show_role, "What identity tokens are like."),
-        *_kind("scope", _SCOPE, _write_scope, _show_scope, "Claims that applications may ask for."),
-        *_kind("assignment", _ASSIGNMENT, _write_assignment, _show_assignment, "Who may use applications."),
-        *_kind("client", _CLIENT, _write_client, _show_client, "Applications that log people in here."),
-        *_kind("provider", _PROVIDER, _write_provider, _show_provider, "OpenID providers."),
+        PathSpec(
+            "oidc/key/{name}/rotate",
+            {Operation.UPDATE: rotate},
+            rotate.help,
+            captures={"name": "Name of the signing key."},
+        ),
+        *_crud_paths("key", _KEY, _write_key, _show_key, "Signing keys for identity tokens and ID tokens."),
+        *_crud_paths(
+            "role", _ROLE, _write_role, _show_role, "Roles, which define the claims and TTL of identity tokens."
+        ),
+        *_crud_paths(
+            "scope", _SCOPE, _write_scope, _show_scope, "Scopes, which define the claims that clients may request."
+        ),
+        *_crud_paths(
+            "assignment",
+            _ASSIGNMENT,
+            _write_assignment,
+            _show_assignment,
+            "Assignments, which define the entities and groups that may use a client.",
+        ),
+        *_crud_paths(
+            "client",
+            _CLIENT,
+            _write_client,
+            _show_client,
+            "Client applications that authenticate users through the OIDC provider.",
+        ),
+        *_crud_paths("provider", _PROVIDER, _write_provider, _show_provider, "OIDC providers."),
     )
 
 
-_ALWAYS = {"key": DEFAULT, "provider": DEFAULT, "assignment": ALLOW_ALL}
-"""What is there without being made."""
+_BUILT_IN = {"key": DEFAULT, "provider": DEFAULT, "assignment": ALLOW_ALL}
+"""The built-in object of each kind."""
 
-_DESCRIBED = ("client", "provider")
-"""Lists that say more than names, as Vault's."""
+_WITH_KEY_INFO = ("client", "provider")
+"""The kinds whose lists include `key_info`, as in Vault."""
 
 
-def _kind(folder: str, members: Mapping[str, Field], write: Write, show: Show, help_: str) -> Sequence[PathSpec]:
-    """The paths of one kind of thing."""
+def _crud_paths(
+    folder: str, parameters: Mapping[str, Field], write: Write, show: Show, help_: str
+) -> Sequence[PathSpec]:
+    """Return the list, read, write and delete paths for one kind of object."""
 
     async def put(ctx: HandlerContext, view: StorageView) -> Response:
         await write(ctx, Store(view), fields.checked_name(ctx.fields["name"]))
         return Response()
 
     async def read(ctx: HandlerContext, view: StorageView) -> Response:
-        found = await show(ctx, Store(view), ctx.fields["name"])
-        if found is None:
-            raise NotFound(f"there is no such {folder}: see identity/oidc/{folder}")
-        return Response(data=found)
+        result = await show(ctx, Store(view), ctx.fields["name"])
+        if result is None:
+            raise NotFound(f"no such {folder}: see identity/oidc/{folder}")
+        return Response(data=result)
 
     async def delete(ctx: HandlerContext, view: StorageView) -> Response:
         store, name = Store(view), ctx.fields["name"]
-        if users := await _users(store, folder, name):
+        if users := await _referrers(store, folder, name):
             raise FailedPrecondition(f"this {folder} is in use by {', '.join(users[:10])}: change those first")
         if folder == "client" and (client := await store.get(f"client/{name}", Client)) is not None:
             store.view.delete(f"client-id/{client.id}")
@@ -130,25 +165,25 @@ def _kind(folder: str, members: Mapping[str, Field], write: Write, show: Show, h
 
     async def names(ctx: HandlerContext, view: StorageView) -> Response:
         store = Store(view)
-        always = {_ALWAYS[folder]} if folder in _ALWAYS else set[str]()
-        listed = sorted({*await all_names(store.view, folder), *always})
-        if folder not in _DESCRIBED:
+        built_in = {_BUILT_IN[folder]} if folder in _BUILT_IN else set[str]()
+        listed = sorted({*await all_names(store.view, folder), *built_in})
+        if folder not in _WITH_KEY_INFO:
             return Response(data={"keys": listed})
-        shown = {name: await show(ctx, store, name) or {} async for name in paced(listed)}
-        info = {name: {k: v for k, v in one.items() if k != "client_secret"} for name, one in shown.items()}
+        details = {name: await show(ctx, store, name) or {} async for name in paced(listed)}
+        info = {name: {k: v for k, v in item.items() if k != "client_secret"} for name, item in details.items()}
         return Response(data={"keys": listed, "key_info": info})
 
     return (
-        PathSpec(f"oidc/{folder}", {Operation.LIST: OperationSpec(names, "List them.")}, help_),
+        PathSpec(f"oidc/{folder}", {Operation.LIST: OperationSpec(names, f"List the OIDC {folder}s.")}, help_),
         PathSpec(
             f"oidc/{folder}/{{name}}",
             {
-                Operation.READ: OperationSpec(read, "Read it."),
-                Operation.UPDATE: OperationSpec(put, "Make it, or change what is given.", members),
-                Operation.DELETE: OperationSpec(delete, "Delete it."),
+                Operation.READ: OperationSpec(read, f"Read an OIDC {folder}."),
+                Operation.UPDATE: OperationSpec(put, f"Create or update an OIDC {folder}.", parameters),
+                Operation.DELETE: OperationSpec(delete, f"Delete an OIDC {folder}."),
             },
             help_,
-            captures={"name": "Its name."},
+            captures={"name": f"Name of the {folder}."},
         ),
     )
 
@@ -158,31 +193,31 @@ _USES: Mapping[str, Sequence[tuple[str, Any, str]]] = {
     "scope": (("provider", Provider, "scopes"),),
     "assignment": (("client", Client, "assignments"),),
 }
-"""What names a thing of a kind: in which folder, of which form, in which member."""
+"""The references to each kind of object: the referring folder, record type and field."""
 
 
-async def _users(store: Store, folder: str, name: str) -> list[str]:
-    """What would miss a thing."""
-    found: list[str] = []
-    for user, kind, member in _USES.get(folder, ()):
-        async for one in scan(store.view, user):
-            uses = getattr(await store.get(f"{user}/{one}", kind), member, ())
+async def _referrers(store: Store, folder: str, name: str) -> list[str]:
+    """Return descriptions of the objects that refer to an object."""
+    result: list[str] = []
+    for user, kind, attribute in _USES.get(folder, ()):
+        async for item in scan(store.view, user):
+            uses = getattr(await store.get(f"{user}/{item}", kind), attribute, ())
             if name == uses or (isinstance(uses, tuple) and name in uses):
-                found.append(f"the {user} {one}")
-    return found
+                result.append(f"the {user} {item}")
+    return result
 
 
-def _given(ctx: HandlerContext, names: Mapping[str, str]) -> dict[str, Any]:
-    """What was sent, by the names of a record's members."""
-    return {member: ctx.data[name] for name, member in names.items() if ctx.data.get(name) not in (None, "")}
+def _supplied(ctx: HandlerContext, names: Mapping[str, str]) -> dict[str, Any]:
+    """Return the supplied parameters under their record field names."""
+    return {attribute: ctx.data[name] for name, attribute in names.items() if ctx.data.get(name) not in (None, "")}
 
 
 def checked_issuer(issuer: str) -> str:
-    """Raises InvalidArgument for what is more or less than scheme, host and port."""
+    """Return a normalized issuer. Raises InvalidArgument unless it consists of only a scheme, host and port."""
     parts = urlsplit(issuer)
     if parts.scheme not in ("https", "http") or not parts.hostname or parts.path.strip("/") or parts.query:
         raise InvalidArgument(
-            "issuer must be scheme, host and port, such as https://vault.example:8200", field="issuer"
+            "issuer must consist of a scheme, host and port, such as https://vault.example:8200", field="issuer"
         )
     return issuer.rstrip("/")
 
@@ -201,35 +236,35 @@ async def _write_config(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def default_key(ctx: HandlerContext, store: Store, name: str) -> Key:
-    """A signing key; the default one is made when somebody first needs it. Raises InvalidArgument."""
+    """Return a named key, creating the default key on first use. Raises InvalidArgument if it does not exist."""
     key = await store.key(name)
     if key is None and name == DEFAULT:
         key = await _new_key(ctx, allowed=(EVERY,))
         store.put(f"key/{name}", key)
     if key is None:
-        raise InvalidArgument("there is no such signing key: see identity/oidc/key", field="key")
+        raise InvalidArgument("no such signing key: see identity/oidc/key", field="key")
     return key
 
 
 _NEW_KEY: Mapping[str, Any] = {"algorithm": "RS256", "rotation_s": DAY_S, "verification_s": DAY_S, "allowed": ()}
 
 
-async def _new_key(ctx: HandlerContext, **given: Any) -> Key:
-    return await signing.made(ctx.compute, ctx.random_bytes, ctx.now, **{**_NEW_KEY, **given})
+async def _new_key(ctx: HandlerContext, **changes: Any) -> Key:
+    return await signing.made(ctx.compute, ctx.random_bytes, ctx.now, **{**_NEW_KEY, **changes})
 
 
 async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
     names = {"rotation_period": "rotation_s", "verification_ttl": "verification_s", "allowed_client_ids": "allowed"}
-    given = _given(ctx, {"algorithm": "algorithm", **names})
-    if not given.get("rotation_s", 60) >= 60:
-        raise InvalidArgument("rotation_period must be a minute or more", field="rotation_period")
+    changes = _supplied(ctx, {"algorithm": "algorithm", **names})
+    if not changes.get("rotation_s", 60) >= 60:
+        raise InvalidArgument("rotation_period must be at least one minute", field="rotation_period")
     before = await store.key(name)
     if before is None:
-        key = await _new_key(ctx, **given)
-    elif given.get("algorithm", before.algorithm) != before.algorithm:
-        raise InvalidArgument("a key keeps its algorithm: make another key", field="algorithm")
+        key = await _new_key(ctx, **changes)
+    elif changes.get("algorithm", before.algorithm) != before.algorithm:
+        raise InvalidArgument("the algorithm of a key cannot be changed: create a new key", field="algorithm")
     else:
-        key = msgspec.structs.replace(before, **given)
+        key = msgspec.structs.replace(before, **changes)
     store.put(f"key/{name}", key)
 
 
@@ -250,9 +285,9 @@ async def _rotate(ctx: HandlerContext, view: StorageView) -> Response:
     store, name = Store(view), ctx.fields["name"]
     key = await store.key(name)
     if key is None:
-        raise NotFound("there is no such key: see identity/oidc/key")
-    shown_s = ctx.data["verification_ttl"]
-    store.put(f"key/{name}", await signing.rotated(key, ctx.compute, ctx.random_bytes, ctx.now, shown_s))
+        raise NotFound("no such key: see identity/oidc/key")
+    verification_s = ctx.data["verification_ttl"]
+    store.put(f"key/{name}", await signing.rotated(key, ctx.compute, ctx.random_bytes, ctx.now, verification_s))
     return Response()
 
 
@@ -268,12 +303,12 @@ def _template(ctx: HandlerContext) -> dict[str, str]:
 
 
 async def _write_role(ctx: HandlerContext, store: Store, name: str) -> None:
-    given = _given(ctx, {"key": "key", "client_id": "client_id", "ttl": "ttl_s"}) | _template(ctx)
+    changes = _supplied(ctx, {"key": "key", "client_id": "client_id", "ttl": "ttl_s"}) | _template(ctx)
     before = await store.get(f"role/{name}", Role)
-    made_up = Role(key="", client_id=ctx.random_bytes(16).hex())
-    role = msgspec.structs.replace(before or made_up, **given)
+    default_role = Role(key="", client_id=ctx.random_bytes(16).hex())
+    role = msgspec.structs.replace(before or default_role, **changes)
     if not role.key:
-        raise InvalidArgument("key is missing: the signing key of its tokens", field="key")
+        raise InvalidArgument("key is missing: specify the signing key for the role's tokens", field="key")
     await default_key(ctx, store, role.key)
     store.put(f"role/{name}", role)
 
@@ -287,10 +322,10 @@ async def _show_role(ctx: HandlerContext, store: Store, name: str) -> dict[str, 
 
 async def _write_scope(ctx: HandlerContext, store: Store, name: str) -> None:
     if name == "openid":
-        raise InvalidArgument("the scope openid is always there, and has no claims of its own", field="name")
+        raise InvalidArgument("the openid scope is built in and has no claims of its own", field="name")
     before = await store.get(f"scope/{name}", ClaimScope) or ClaimScope()
-    given = _given(ctx, {"description": "description"}) | _template(ctx)
-    store.put(f"scope/{name}", msgspec.structs.replace(before, **given))
+    changes = _supplied(ctx, {"description": "description"}) | _template(ctx)
+    store.put(f"scope/{name}", msgspec.structs.replace(before, **changes))
 
 
 async def _show_scope(ctx: HandlerContext, store: Store, name: str) -> dict[str, Any] | None:  # noqa: ARG001  (a Show)
@@ -298,36 +333,38 @@ async def _show_scope(ctx: HandlerContext, store: Store, name: str) -> dict[str,
     return None if scope is None else {"template": scope.template, "description": scope.description}
 
 
-# --- who may use what
+# --- assignments, clients and providers
 
 
 async def _write_assignment(ctx: HandlerContext, store: Store, name: str) -> None:
     if name == ALLOW_ALL:
-        raise InvalidArgument("allow_all is everybody, and stays so", field="name")
+        raise InvalidArgument("the allow_all assignment is built in and cannot be changed", field="name")
     before = await store.get(f"assignment/{name}", Assignment) or Assignment()
-    given = _given(ctx, {"entity_ids": "entity_ids", "group_ids": "group_ids"})
-    store.put(f"assignment/{name}", msgspec.structs.replace(before, **given))
+    changes = _supplied(ctx, {"entity_ids": "entity_ids", "group_ids": "group_ids"})
+    store.put(f"assignment/{name}", msgspec.structs.replace(before, **changes))
 
 
 async def _show_assignment(
     ctx: HandlerContext, store: Store, name: str  # noqa: ARG001  (a Show)
 ) -> dict[str, Any] | None:  # fmt: skip
-    found = await store.assignment(name)
-    return None if found is None else {"entity_ids": list(found.entity_ids), "group_ids": list(found.group_ids)}
+    result = await store.assignment(name)
+    return None if result is None else {"entity_ids": list(result.entity_ids), "group_ids": list(result.group_ids)}
 
 
 async def _write_client(ctx: HandlerContext, store: Store, name: str) -> None:
-    members = {"id_token_ttl": "id_token_s", "access_token_ttl": "access_token_s"}
-    given = _given(ctx, {"key": "key", "redirect_uris": "redirect_uris", "assignments": "assignments", **members})
-    before, wanted = await store.get(f"client/{name}", Client), ctx.data["client_type"]
+    parameters = {"id_token_ttl": "id_token_s", "access_token_ttl": "access_token_s"}
+    changes = _supplied(
+        ctx, {"key": "key", "redirect_uris": "redirect_uris", "assignments": "assignments", **parameters}
+    )
+    before, client_type = await store.get(f"client/{name}", Client), ctx.data["client_type"]
     if before is None:
-        secret = "" if wanted == "public" else f"hfo_secret_{ctx.random_bytes(32).hex()}"
-        client = Client(id=ctx.random_bytes(16).hex(), secret=secret, **given)
+        secret = "" if client_type == "public" else f"hfo_secret_{ctx.random_bytes(32).hex()}"
+        client = Client(id=ctx.random_bytes(16).hex(), secret=secret, **changes)
         store.view.put(f"client-id/{client.id}", name.encode())
     else:
-        if wanted and (wanted == "public") != (not before.secret):
-            raise InvalidArgument("a client keeps its type: make another client", field="client_type")
-        client = msgspec.structs.replace(before, **given)
+        if client_type and (client_type == "public") != (not before.secret):
+            raise InvalidArgument("the type of a client cannot be changed: create a new client", field="client_type")
+        client = msgspec.structs.replace(before, **changes)
     for uri in client.redirect_uris:
         parts = urlsplit(uri)
         if (
@@ -335,10 +372,10 @@ async def _write_client(ctx: HandlerContext, store: Store, name: str) -> None:
             or "#" in uri
             or (parts.scheme in ("http", "https") and not parts.hostname)
         ):
-            raise InvalidArgument("redirect_uris must be whole URLs, without a fragment", field="redirect_uris")
+            raise InvalidArgument("redirect_uris must be absolute URLs without a fragment", field="redirect_uris")
     for assignment in client.assignments:
         if await store.assignment(assignment) is None:
-            raise InvalidArgument("there is no such assignment: see identity/oidc/assignment", field="assignments")
+            raise InvalidArgument("no such assignment: see identity/oidc/assignment", field="assignments")
     await default_key(ctx, store, client.key)
     store.put(f"client/{name}", client)
 
@@ -361,13 +398,13 @@ async def _show_client(ctx: HandlerContext, store: Store, name: str) -> dict[str
 
 
 async def _write_provider(ctx: HandlerContext, store: Store, name: str) -> None:
-    given = _given(ctx, {"issuer": "issuer", "allowed_client_ids": "allowed", "scopes_supported": "scopes"})
-    if "issuer" in given:
-        given["issuer"] = checked_issuer(given["issuer"])
-    provider = msgspec.structs.replace(await store.provider(name) or Provider(), **given)
+    changes = _supplied(ctx, {"issuer": "issuer", "allowed_client_ids": "allowed", "scopes_supported": "scopes"})
+    if "issuer" in changes:
+        changes["issuer"] = checked_issuer(changes["issuer"])
+    provider = msgspec.structs.replace(await store.provider(name) or Provider(), **changes)
     for scope in provider.scopes:
         if await store.get(f"scope/{scope}", ClaimScope) is None:
-            raise InvalidArgument("there is no such scope: see identity/oidc/scope", field="scopes_supported")
+            raise InvalidArgument("no such scope: see identity/oidc/scope", field="scopes_supported")
     store.put(f"provider/{name}", provider)
 
 

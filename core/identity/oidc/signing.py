@@ -1,4 +1,4 @@
-"""Signing keys: made, changed for the next, and shown for others to check with (RFC 7517 to 7519)."""
+"""Generates, rotates and publishes signing keys, and signs and verifies JWTs (RFC 7517 to 7519)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ALGORITHMS = ("RS256", "RS384", "RS512", *_CURVES, "EdDSA")
 
 
 def generate(algorithm: str, number: int) -> bytes:  # noqa: ARG001  (two of one request differ in it)
-    """A new private key; one of RSA takes a tenth of a second."""
+    """Generate a private key. An RSA key takes about 0.1 s."""
     key: Any
     if algorithm.startswith("RS"):
         key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -37,60 +37,60 @@ def generate(algorithm: str, number: int) -> bytes:  # noqa: ARG001  (two of one
 
 
 async def made(compute: Compute, random_bytes: Callable[[int], bytes], now: datetime, **settings: Any) -> Key:
-    """A new key with these settings."""
+    """Generate a named key with these settings."""
     private = [await compute(generate, settings["algorithm"], number) for number in (0, 1)]
-    present, following = (SigningKey(id=new_id(random_bytes), private=one) for one in private)
+    present, following = (SigningKey(id=new_id(random_bytes), private=signing_key) for signing_key in private)
     return Key(**settings, present=present, next=following, rotated=now)
 
 
 async def rotated(
     key: Key, compute: Compute, random_bytes: Callable[[int], bytes], now: datetime, verification_s: int | None = None
 ) -> Key:
-    """The key after a rotation: the next one signs, the one before is shown for a while."""
-    shown_s = key.verification_s if verification_s is None else verification_s
-    last = msgspec.structs.replace(key.present, until=now + timedelta(seconds=shown_s))
+    """Return the rotated key: the next key signs, and the previous one stays published for the verification TTL."""
+    published_s = key.verification_s if verification_s is None else verification_s
+    last = msgspec.structs.replace(key.present, until=now + timedelta(seconds=published_s))
     following = SigningKey(id=new_id(random_bytes), private=await compute(generate, key.algorithm, 2))
     return msgspec.structs.replace(key, present=key.next, next=following, past=(*valid(key, now), last), rotated=now)
 
 
 def valid(key: Key, now: datetime) -> tuple[SigningKey, ...]:
-    """The past ones that are shown yet."""
-    return tuple(one for one in key.past if one.until is not None and one.until > now)
+    """Return the retired keys that are still published."""
+    return tuple(signing_key for signing_key in key.past if signing_key.until is not None and signing_key.until > now)
 
 
 def sign(key: Key, claims: Mapping[str, Any]) -> str:
-    """A token."""
+    """Return a JWT with these claims, signed by the current key."""
     private = load(key.present.private)
     return jwt.encode(dict(claims), private, algorithm=key.algorithm, headers={"kid": key.present.id})
 
 
 def shown(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
-    """The public keys, as a JWK set."""
-    found: list[dict[str, Any]] = []
+    """Return the public keys as a JWKS."""
+    jwks: list[dict[str, Any]] = []
     algorithms = jwt.algorithms.get_default_algorithms()
     for key in keys:
-        for one in (key.present, key.next, *valid(key, now)):
-            public = load(one.private).public_key()
-            form: Any = algorithms[key.algorithm]
-            jwk = form.to_jwk(public, as_dict=True)
+        for signing_key in (key.present, key.next, *valid(key, now)):
+            public = load(signing_key.private).public_key()
+            codec: Any = algorithms[key.algorithm]
+            jwk = codec.to_jwk(public, as_dict=True)
             jwk.pop("key_ops", None)
-            found.append({**jwk, "kid": one.id, "use": "sig", "alg": key.algorithm})
-    return {"keys": found}
+            jwks.append({**jwk, "kid": signing_key.id, "use": "sig", "alg": key.algorithm})
+    return {"keys": jwks}
 
 
 def opened(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dict[str, Any] | None:
-    """What a token says that one of the keys has signed and that is valid now; None for every other."""
+    """Return the claims of an unexpired JWT that one of the keys signed, or None for any other token."""
     try:
-        named = jwt.get_unverified_header(token).get("kid")
+        key_id = jwt.get_unverified_header(token).get("kid")
     except jwt.InvalidTokenError:
         return None
     for key in keys:
-        for one in (key.present, *valid(key, now)):
-            if one.id != named:
+        for signing_key in (key.present, *valid(key, now)):
+            if signing_key.id != key_id:
                 continue
             options: Any = {"verify_aud": "audience" in wanted, "verify_exp": False, "verify_iat": False}
             try:
-                public = load(one.private).public_key()
+                public = load(signing_key.private).public_key()
                 claims: dict[str, Any] = jwt.decode(token, public, [key.algorithm], options=options, **wanted)
             except jwt.InvalidTokenError:
                 return None

@@ -1,4 +1,4 @@
-"""Identity tokens: signed by the cluster, they say to others who has asked for them. Paths and answers are Vault's."""
+"""Identity tokens: JWTs, signed by the cluster, that prove an entity's identity to other systems, as in Vault."""
 
 from __future__ import annotations
 
@@ -26,70 +26,73 @@ from holdfast.core.policy.templates import Subject
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _TOKEN: Mapping[str, Field] = {
-    "token": Text("The token.", bytes_max=65_536, required=True, secret=True),
-    "client_id": Text("What it should be for; any when not given."),
+    "token": Text("Identity token to verify.", bytes_max=65_536, required=True, secret=True),
+    "client_id": Text("Expected audience of the token. If omitted, any audience is accepted."),
 }
 
 
 def token_paths() -> Sequence[PathSpec]:
-    """The paths of identity tokens."""
+    """Return the identity token paths."""
     return (
         PathSpec(
             "oidc/token/{name}",
-            {Operation.READ: OperationSpec(_give, "Have a token that says who you are.")},
+            {Operation.READ: OperationSpec(_generate, "Generate an identity token for the calling entity.")},
             "Identity tokens.",
-            captures={"name": "The role."},
+            captures={"name": "Name of the role."},
         ),
         PathSpec(
             "oidc/introspect",
-            {Operation.UPDATE: OperationSpec(_introspect, "Whether a token is valid.", _TOKEN, reads=True)},
-            "Checks identity tokens.",
+            {Operation.UPDATE: OperationSpec(_introspect, "Verify an identity token.", _TOKEN, reads=True)},
+            "Verifies identity tokens.",
         ),
         PathSpec(
             "oidc/.well-known/openid-configuration",
-            {Operation.READ: OperationSpec(_discovery, "Where the keys are.")},
-            "What others need to check identity tokens.",
+            {Operation.READ: OperationSpec(_discovery, "Read the OpenID Connect discovery document.")},
+            "The discovery document for identity tokens.",
             unauthenticated=True,
         ),
         PathSpec(
             "oidc/.well-known/keys",
-            {Operation.READ: OperationSpec(_keys, "The public keys.")},
-            "The keys of identity tokens.",
+            {Operation.READ: OperationSpec(_keys, "Read the public signing keys as a JWKS.")},
+            "The public keys of identity tokens.",
             unauthenticated=True,
         ),
     )
 
 
 def as_json(body: Mapping[str, Any], status: int = 200) -> Response:
-    """An answer in a form that others have set."""
+    """Return a raw JSON response, for formats that an external standard defines."""
     encoded = json_codec.dumps(body).encode()
     return Response(raw=RawBody(content_type="application/json", body=encoded, status=status))
 
 
 async def issuer_of(store: Store, scope: Scope, own: str = "", below: str = "") -> str:
-    """Who has issued a token: own, or what the configuration says. Raises FailedPrecondition when nothing does."""
+    """Return the issuer URL, based on `own` or else on the configuration.
+
+    Raises FailedPrecondition if neither is set.
+    """
     base = own or (await store.config()).issuer
     if not base:
         raise FailedPrecondition(
-            "nothing says at which address applications reach this cluster: write the issuer to identity/oidc/config,"
-            " such as https://vault.example:8200"
+            "no issuer is configured: write the address at which clients reach this cluster as issuer to"
+            " identity/oidc/config, such as https://vault.example:8200"
         )
     return f"{base}/v1/{scope.path}identity/oidc{below}"
 
 
-async def _give(ctx: HandlerContext, view: StorageView) -> Response:
+async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     store = Store(view)
     role = await store.get(f"role/{ctx.fields['name']}", Role)
     if role is None:
-        raise InvalidArgument("there is no such role: see identity/oidc/role", field="name")
+        raise InvalidArgument("no such role: see identity/oidc/role", field="name")
     if not ctx.caller.entity_id or ctx.caller.scope != ctx.scope:
-        raise FailedPrecondition("the token has no entity of this namespace, so it is nobody's: log in")
+        raise FailedPrecondition("the token has no entity in this namespace: log in with an auth method")
     key = await store.key(role.key)
     if key is None or not {role.client_id, EVERY} & set(key.allowed):
         raise FailedPrecondition("the signing key does not allow this role: add its client_id to allowed_client_ids")
     now, subject = int(ctx.now.timestamp()), ctx.caller.facts
     assert isinstance(subject, Subject)
-    said = {
+    payload = {
         **claims.of(role.template, subject, ctx.now),
         "iss": await issuer_of(store, ctx.scope),
         "sub": ctx.caller.entity_id,
@@ -98,11 +101,11 @@ async def _give(ctx: HandlerContext, view: StorageView) -> Response:
         "exp": now + role.ttl_s,
         "namespace": ctx.scope.id,
     }
-    return Response(data={"client_id": role.client_id, "token": signing.sign(key, said), "ttl": role.ttl_s})
+    return Response(data={"client_id": role.client_id, "token": signing.sign(key, payload), "ttl": role.ttl_s})
 
 
-async def _of_roles(store: Store) -> list[Key]:
-    """The keys that roles use."""
+async def _role_keys(store: Store) -> list[Key]:
+    """Return the keys that roles use."""
     roles = [await store.get(f"role/{name}", Role) async for name in scan(store.view, "role")]
     keys = [await store.key(name) for name in sorted({role.key for role in roles if role is not None})]
     return [key for key in keys if key is not None]
@@ -110,11 +113,11 @@ async def _of_roles(store: Store) -> list[Key]:
 
 async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
     store, client_id = Store(view), ctx.data["client_id"]
-    wanted = {"issuer": await issuer_of(store, ctx.scope), **({"audience": client_id} if client_id else {})}
-    said = signing.opened(await _of_roles(store), ctx.data["token"], ctx.now, **wanted)
-    entity = None if said is None else await directory(view).moved(str(said.get("sub")))
+    expected = {"issuer": await issuer_of(store, ctx.scope), **({"audience": client_id} if client_id else {})}
+    payload = signing.opened(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
+    entity = None if payload is None else await directory(view).moved(str(payload.get("sub")))
     if entity is None or entity.disabled:
-        return as_json({"active": False, "error": "the token is not valid, has ended, or is for somebody else"})
+        return as_json({"active": False, "error": "the token is not valid, has expired, or has another audience"})
     return as_json({"active": True})
 
 
@@ -132,4 +135,4 @@ async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _keys(ctx: HandlerContext, view: StorageView) -> Response:
-    return as_json(signing.shown(await _of_roles(Store(view)), ctx.now))
+    return as_json(signing.shown(await _role_keys(Store(view)), ctx.now))

@@ -1,4 +1,4 @@
-"""What the leader does for identity tokens by itself: it changes signing keys in their time, and forgets codes."""
+"""The leader's OIDC maintenance: rotates signing keys on schedule and deletes expired authorization codes."""
 
 from __future__ import annotations
 
@@ -30,8 +30,10 @@ async def tidy(
     limit: int,
     shared: bool = True,
 ) -> int:
-    """Change the keys of a namespace that are due, and remove up to `limit` codes that have ended. Returns how many
-    codes. shared: whether this cluster changes keys, which it shares with others."""
+    """Rotate a namespace's due keys and delete up to `limit` expired codes. Return the number of codes deleted.
+
+    shared: whether this cluster rotates the keys, which are replicated.
+    """
     store = Store(txn.view(scope.shared()))
     for name in await all_names(store.view, "key") if shared else ():
         key = await store.key(name)
