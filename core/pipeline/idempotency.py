@@ -139,7 +139,7 @@ class Recorder:
             raise Corruption(_DAMAGED) from None
         if record.format != _FORMAT:
             raise Corruption(
-                f"a request record has format {record.format}, but this version reads format {_FORMAT}: upgrade the node"
+                f"a request record has format {record.format}, but this version reads {_FORMAT}: upgrade the node"
             )
         if record.fingerprint != self._fingerprint:
             raise InvalidArgument(

@@ -158,7 +158,7 @@ async def test_the_mfa_requirement_and_factor_of_the_other_entity_apply(rig: Rig
         waiting = await rig.login(name)
         assert not waiting["client_token"]
     request = {"mfa_request_id": waiting["mfa_requirement"]["mfa_request_id"]}
-    with pytest.raises(PermissionDenied, match="factor already"):
+    with pytest.raises(PermissionDenied, match="already enrolled"):
         await rig.node.ask(
             "update", "identity/mfa/method/totp/self-enroll", request | {"mfa_method_id": method}, token=""
         )

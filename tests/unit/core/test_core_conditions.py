@@ -297,7 +297,7 @@ async def test_a_rule_may_want_a_code_with_every_request() -> None:
     with pytest.raises(PermissionDenied, match="is wrong"):
         await them.ask("ada", "read", "secret/data/db", mfa=("phone:1",))
     assert (await them.ask("ada", "read", "secret/data/db", mfa=(code,))).data is not None
-    with pytest.raises(PermissionDenied, match="taken already"):
+    with pytest.raises(PermissionDenied, match="already used"):
         await them.ask("ada", "update", "secret/data/db", {"data": {}}, mfa=(code,))
     code = f"{method}:passcode={key.code(int(node.time) // 30 + 1)}"
     await them.ask("ada", "update", "secret/data/db", {"data": {}}, mfa=(code,))

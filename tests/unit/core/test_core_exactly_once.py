@@ -130,7 +130,7 @@ async def test_a_retry_that_is_too_old_has_to_look_before_it_writes_again() -> N
     rid = request_id(1, age_ms=RETRY_AGE_MS_MAX)
     await node.ask("update", "secret/data/x", PUT, request_id=rid)
     rid = request_id(1, age_ms=RETRY_AGE_MS_MAX + 1)
-    with pytest.raises(FailedPrecondition, match="look whether it did"):
+    with pytest.raises(FailedPrecondition, match="check whether it took effect"):
         await node.ask("update", "secret/data/x", PUT, request_id=rid)
 
 
@@ -199,7 +199,7 @@ def test_a_standstill_is_noticed_whoever_looks_first_and_for_as_long_as_sockets_
 async def test_a_write_that_may_have_waited_for_long_in_a_stopped_node_is_to_be_sent_again() -> None:
     node = await CoreNode().bootstrap()
     node.waited_s = 3600.0
-    with pytest.raises(Unavailable, match="stood still for 3600 s"):
+    with pytest.raises(Unavailable, match="suspended for 3600 s"):
         await put(node, 1)
     node.waited_s = 30.0
     await put(node, 1)

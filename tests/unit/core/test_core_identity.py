@@ -321,7 +321,7 @@ async def test_entities_and_groups_are_found_listed_and_looked_up() -> None:
         "entity-alias",
         {"name": "bob", "mount_accessor": accessor, "canonical_id": made["id"], "custom_metadata": {"a": "b"}},
     )
-    with pytest.raises(AlreadyExists, match="alias of this mount"):
+    with pytest.raises(AlreadyExists, match="alias for this mount"):
         await identity("update", "entity-alias", {"name": "b2", "mount_accessor": accessor, "canonical_id": made["id"]})
     with pytest.raises(InvalidArgument, match="accessor"):
         await identity("update", "entity-alias", {"name": "b2", "mount_accessor": "kv_0"})

@@ -78,7 +78,7 @@ async def test_an_action_takes_a_code_that_counts_once() -> None:
     first = await them.ask("ada", "update", "sys/lever", mfa=given, request_id=request_id(1))
     again = await them.ask("ada", "update", "sys/lever", mfa=given, request_id=request_id(1))
     assert first.data == again.data == {"times": 1}, "a request that is sent again needs no other code"
-    with pytest.raises(PermissionDenied, match="taken already"):
+    with pytest.raises(PermissionDenied, match="already used"):
         await them.ask("ada", "update", "sys/lever", mfa=given)
     await them.ask("ada", "update", "sys/lever/other", mfa=code(them.node, key, 1))
     assert len(lever.pulled) == 2
@@ -91,7 +91,7 @@ async def test_a_node_has_its_leader_count_the_code_and_does_itself_what_is_abou
     await them.policy("ada", rule(CODE, "sys/lever/node"))
     given = code(them.node, key)
     await there.ask("ada", "update", "sys/lever/node", mfa=given)
-    with pytest.raises(PermissionDenied, match="taken already"):
+    with pytest.raises(PermissionDenied, match="already used"):
         await them.ask("ada", "update", "sys/lever/node", mfa=given)
     assert (len(lever.pulled), len(own.pulled)) == (0, 1)
 
@@ -186,5 +186,7 @@ async def test_a_watch_takes_one_code_and_ends_when_its_rule_wants_more() -> Non
         await access(asked, before=given)
     await them.policy("ada", rule(control_group()))
     for before in (given, None):
-        with pytest.raises(FailedPrecondition, match="require additional" if before else "streaming request cannot wait"):
+        with pytest.raises(
+            FailedPrecondition, match="require additional" if before else "streaming request cannot wait"
+        ):
             await access(asked, before=before)

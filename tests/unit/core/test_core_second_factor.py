@@ -103,7 +103,7 @@ async def test_a_code_counts_once_where_the_next_leaders_clock_is_behind() -> No
     person.node.time += 90
     await person.login(person.code())
     person.node.time -= 90
-    with pytest.raises(PermissionDenied, match="taken already"):
+    with pytest.raises(PermissionDenied, match="already used"):
         await person.login(code)
 
 
@@ -135,14 +135,14 @@ async def test_a_login_in_two_steps_gives_a_token_for_the_code_only_and_once() -
         await person.validate(waiting, person.wrong())
     token = token_of(await person.validate(waiting, person.code()))
     assert (await person.node.ask("read", "auth/token/lookup-self", token=token))["entity_id"] == person.entity
-    with pytest.raises(InvalidArgument, match="no login of this"):
+    with pytest.raises(InvalidArgument, match="no pending login"):
         await person.validate(waiting, person.code(1))
 
 
 async def test_a_login_in_one_step_takes_the_code_beside_the_password() -> None:
     person = await alice()
     token_of(await person.login(f"passcode={person.code()}"))
-    with pytest.raises(PermissionDenied, match="taken already"):
+    with pytest.raises(PermissionDenied, match="already used"):
         await person.login(f" {person.code()[:3]} {person.code()[3:]} ")
     token_of(await person.login(person.code(1), mfa=(f"phone:{person.code(1)}",)))
     with pytest.raises(Unauthenticated):
@@ -172,13 +172,13 @@ async def test_guesses_are_bounded_over_both_ways_and_a_new_leader() -> None:
     with pytest.raises(PermissionDenied, match="is wrong"):
         await person.validate(waiting, person.wrong())
     person.node.core.forget()  # as when another node leads
-    with pytest.raises(PermissionDenied, match="too many codes"):
+    with pytest.raises(PermissionDenied, match="too many consecutive"):
         await person.login(person.code())
     person.node.time += WAIT_S
     with pytest.raises(PermissionDenied, match="is wrong"):
         await person.login(person.wrong())
     person.node.time += WAIT_S
-    with pytest.raises(PermissionDenied, match="too many codes"):
+    with pytest.raises(PermissionDenied, match="too many consecutive"):
         await person.login(person.code())
     person.node.time += WAIT_S
     token_of(await person.login(person.code()))
@@ -231,9 +231,9 @@ async def test_people_make_their_first_factor_while_logging_in_where_they_may() 
     answer = await person.login()
     assert waits_for(answer)["mfa_constraints"]["people"]["any"][0]["self_enrollment_enabled"]
     person.key = key_of((await node.ask("update", path, asked, token=""))["url"])
-    with pytest.raises(PermissionDenied, match="a factor already"):
+    with pytest.raises(PermissionDenied, match="already enrolled"):
         await node.ask("update", path, asked, token="")
-    with pytest.raises(InvalidArgument, match="no login"):
+    with pytest.raises(InvalidArgument, match="no pending login"):
         await node.ask("update", path, {**asked, "mfa_request_id": person.method}, token="")
     token_of(await person.validate(answer, person.code()))
 
@@ -249,7 +249,7 @@ async def test_nobody_makes_a_factor_while_logging_in_who_has_another_that_would
     assert [one["id"] for one in ways] == [person.method, tablet]  # first the one that they have
     assert not any("self_enrollment_enabled" in one for one in ways)
     asked = {"mfa_method_id": tablet, "mfa_request_id": waiting["mfa_request_id"]}
-    with pytest.raises(PermissionDenied, match="a factor already"):
+    with pytest.raises(PermissionDenied, match="already enrolled"):
         await person.node.ask("update", "identity/mfa/method/totp/self-enroll", asked, token="")
 
 
@@ -317,7 +317,7 @@ async def test_what_waits_is_gone_in_time_and_with_its_auth_method() -> None:
     with pytest.raises(PermissionDenied, match="auth method"):
         await person.validate(waiting, person.code())
     person.node.time += KEPT_S
-    with pytest.raises(InvalidArgument, match="no login"):
+    with pytest.raises(InvalidArgument, match="no pending login"):
         await person.validate(late, person.code())
     await settled(person.node.housekeeper())
     view = person.node.core._committer.transaction().view("local/mfa")
@@ -332,7 +332,7 @@ async def test_factors_go_with_their_entity_or_to_the_one_it_is_merged_into() ->
     token_of(await person.login(person.code()))
     await person.node.ask("delete", f"identity/entity/id/{kept}")
     waiting = await person.login()
-    with pytest.raises(PermissionDenied, match="no second factor"):
+    with pytest.raises(PermissionDenied, match="not enrolled"):
         await person.validate(waiting, person.code(1))
 
 
@@ -418,6 +418,6 @@ async def test_an_enforcement_does_not_replace_one_of_the_same_name_in_a_parent_
     await person.enrol(**team)
     await lower.enrol(**team)
     assert len(waits_for(await person.login(**team))["mfa_constraints"]) == 2
-    with pytest.raises(PermissionDenied, match="wants a code"):
+    with pytest.raises(PermissionDenied, match="requires an MFA code"):
         await lower.login(lower.code(), **team)
     token_of(await person.login(mfa=(f"{person.method}:{person.code()}", f"{method}:{lower.code()}"), **team))

@@ -231,7 +231,7 @@ async def test_data_with_many_values_is_checked_hashed_and_idempotent_like_any_o
     data = {"data": {"b": [0] * 5000, "a": 1}}
     written = [await node.ask("update", "secret/data/a", data, request_id=request_id(1)) for _ in range(2)]
     assert [one["version"] for one in written] == [1, 1]
-    with pytest.raises(InvalidArgument, match="used for another request"):
+    with pytest.raises(InvalidArgument, match="used for a different request"):
         await node.ask("update", "secret/data/a", {"data": {"b": [1] * 5000}}, request_id=request_id(1))
     with pytest.raises(InvalidArgument, match="NaN"):
         await node.ask("update", "secret/data/a", {**data, "ignored": float("nan")}, lenient=True)
