@@ -46,7 +46,7 @@ def _serving(code: str) -> Patch:
 
 def _lease_clock(late_s: int) -> Patch:
     """Have leases ended by a clock that is late."""
-    old = "        self._consensus = consensus\n        self._barrier = barrier\n        self._revoking = Revoking("
+    old = "        self._consensus = consensus\n        self._barrier = barrier\n        self._revoker = "
     new = f"""        from dataclasses import replace
         right = runtime.wall_clock
         runtime = replace(runtime, wall_clock=lambda: right() - {late_s})

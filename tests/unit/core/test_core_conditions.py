@@ -274,7 +274,7 @@ async def test_no_other_way_leads_to_what_waits_for_approval() -> None:
     them = await people()
     await them.policy("ada", rule(control_group()))
     core, token = them.node.core, them.tokens["ada"]
-    with pytest.raises(FailedPrecondition, match="does not support"):
+    with pytest.raises(FailedPrecondition, match="cannot wait"):
         await core.access(them.node.request("read", "secret/data/db", token=token))
     [many] = await core.read_all([them.node.request("read", "secret/data/db", token=token)])
     assert isinstance(many, Response)

@@ -253,7 +253,7 @@ async def test_groups_form_no_cycle_and_are_bounded() -> None:
             await identity("update", f"group/id/{holder}", {"member_group_ids": [member]})
     for inner, outer in ((ids[30], ids[31]), (ids[31], ids[32])):
         await identity("update", f"group/id/{outer}", {"member_group_ids": [inner]})
-    with pytest.raises(FailedPrecondition, match="32 groups"):
+    with pytest.raises(FailedPrecondition, match="32 ancestor groups"):
         await identity("update", f"group/id/{ids[33]}", {"member_group_ids": [ids[32]]})
     assert (await identity("read", f"group/id/{ids[33]}"))["member_group_ids"] is None
     assert (await identity("read", f"group/id/{ids[32]}"))["parent_group_ids"] is None

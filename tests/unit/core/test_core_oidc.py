@@ -262,7 +262,7 @@ async def test_an_identity_token_says_who_asked_to_whom_it_is_for() -> None:
     assert body(await shop.ask("update", "introspect", asked))["active"]
     shop.node.time += 601
     assert not body(await shop.ask("update", "introspect", asked))["active"]
-    with pytest.raises(FailedPrecondition, match="nobody"):
+    with pytest.raises(FailedPrecondition, match="no entity"):
         await shop.ask("read", "token/ci")
 
 
@@ -288,8 +288,8 @@ async def test_discovery_names_where_everything_is() -> None:
         ("scope/x", {"template": '{"x": "{{identity.entity.name}}"}'}, "unquoted"),
         ("scope/x", {"template": '{"x": {{identity.entity.colour}}}'}, "no such template"),
         ("scope/openid", {"description": "x"}, "built in"),
-        ("client/x", {"redirect_uris": "/callback"}, "whole URLs"),
-        ("client/x", {"redirect_uris": "javascript:alert(1)"}, "whole URLs"),
+        ("client/x", {"redirect_uris": "/callback"}, "absolute URLs"),
+        ("client/x", {"redirect_uris": "javascript:alert(1)"}, "absolute URLs"),
         ("client/x", {"assignments": "none"}, "no such assignment"),
         ("client/x", {"key": "none"}, "no such signing key"),
         ("key/fast", {"algorithm": "RS256"}, "cannot be changed"),

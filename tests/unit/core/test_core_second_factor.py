@@ -121,7 +121,7 @@ async def test_a_login_that_is_repeated_gives_its_token_for_the_same_code_only()
     token = token_of(await person.login(code, request_id=request_id(3)))
     assert token_of(await person.login(code, request_id=request_id(3))) == token
     for codes in ((), (person.wrong(),)):
-        with pytest.raises(InvalidArgument, match="another request"):
+        with pytest.raises(InvalidArgument, match="a different request"):
             await person.login(*codes, request_id=request_id(3))
 
 
@@ -147,7 +147,7 @@ async def test_a_login_in_one_step_takes_the_code_beside_the_password() -> None:
     token_of(await person.login(person.code(1), mfa=(f"phone:{person.code(1)}",)))
     with pytest.raises(Unauthenticated):
         await person.login(person.code(), password="wrong")
-    with pytest.raises(PermissionDenied, match="wants a code of phone"):
+    with pytest.raises(PermissionDenied, match="requires an MFA code for phone"):
         await person.login(mfa=("other:123456",))
     with pytest.raises(InvalidArgument):
         await person.login(mfa=("123456",))
