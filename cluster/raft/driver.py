@@ -19,13 +19,12 @@ import structlog
 from holdfast.cluster.alarms import Alarms
 from holdfast.cluster.peer.links import Links
 from holdfast.cluster.raft import membership
-from holdfast.cluster.raft.applying_node import EntryListener
 from holdfast.cluster.raft.consensus import ConsensusStatus, Listener, Member, PeerProgress, Role, RoleListener
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.messages import MalformedMessage
 from holdfast.cluster.raft.outbox import Job, OnJobDone
-from holdfast.cluster.raft.raft import Raft
+from holdfast.cluster.raft.raft import EntryListener, Raft
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.raft.transport import LinksTransport

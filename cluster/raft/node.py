@@ -11,7 +11,6 @@ import structlog
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit
-from holdfast.cluster.raft.applying_node import EntryListener
 from holdfast.cluster.raft.autopilot import AutopilotConfig, AutopilotState, checked
 from holdfast.cluster.raft.consensus import (
     LARGE_RECORD_BYTES,
@@ -28,7 +27,7 @@ from holdfast.cluster.raft.leader import Leadership
 from holdfast.cluster.raft.lineage import Verdict, judge
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.proposals import not_leader
-from holdfast.cluster.raft.raft import no_leader
+from holdfast.cluster.raft.raft import EntryListener, no_leader
 from holdfast.cluster.raft.restore import Restoration, decode
 from holdfast.cluster.raft.state_copy import CopiedState
 from holdfast.cluster.raft.state_machine import DATA, StateMachine

@@ -15,11 +15,19 @@ from typing import Any
 import structlog
 from pysyncobj.node import Node
 
-from holdfast.cluster.raft.applying_node import ApplyingNode, OnApplied
+from holdfast.cluster.raft import membership, restore
+from holdfast.cluster.raft.append_entries import accept, reaches
 from holdfast.cluster.raft.autopilot_driver import AutopilotDriver
-from holdfast.cluster.raft.consensus import Role
+from holdfast.cluster.raft.chassis import Chassis
+from holdfast.cluster.raft.consensus import Outcome, Role
+from holdfast.cluster.raft.contacts import Contacts
+from holdfast.cluster.raft.divergence import Reporting, StateMark
+from holdfast.cluster.raft.entries import Entry, Kind, Position, follow, join_batches
 from holdfast.cluster.raft.journal import Journal
-from holdfast.cluster.raft.membership_changes import MemberChanges
+from holdfast.cluster.raft.leader import Leadership
+from holdfast.cluster.raft.log_compaction import LogCompactor
+from holdfast.cluster.raft.membership import Configuration
+from holdfast.cluster.raft.membership_changes import MemberChanges, OnChangeDone
 from holdfast.cluster.raft.messages import (
     Append,
     AppendReply,
@@ -36,18 +44,37 @@ from holdfast.cluster.raft.messages import (
     Vote,
     VoteReply,
 )
-from holdfast.cluster.raft.outbox import RunJob
-from holdfast.cluster.raft.proposals import OnDone, Proposal, Proposals, not_leader
+from holdfast.cluster.raft.outbox import Job, OnJobDone, Outbox, RunJob
+from holdfast.cluster.raft.proposals import OnDone, Proposal, Proposals, not_leader, outcome_unknown
+from holdfast.cluster.raft.quorum_contact import QuorumContact
 from holdfast.cluster.raft.read_index import ReadIndexQueries
 from holdfast.cluster.raft.reads import Barrier, Barriers, OnBarrier
-from holdfast.cluster.raft.restore import Restores
+from holdfast.cluster.raft.restore import Restoration, Restores
+from holdfast.cluster.raft.scrub import Scrub
+from holdfast.cluster.raft.snapshot_install import install, reconcile
+from holdfast.cluster.raft.snapshot_receiver import Receiving, SnapshotReceiver
 from holdfast.cluster.raft.snapshot_sender import SnapshotSender
 from holdfast.cluster.raft.state_copy import Copier, OnCopied
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.raft.transport import LinksTransport
-from holdfast.proto.errors import Conflict, HoldfastError, NoLeader
+from holdfast.cluster.raft.vote_rules import (
+    Campaign,
+    Phase,
+    grants_pre_vote,
+    grants_vote,
+    log_is_up_to_date,
+    may_stand,
+    may_vote,
+)
+from holdfast.proto.errors import Conflict, Corruption, Diverged, Fatal, HoldfastError, NoLeader, StorageFailed
 from holdfast.storage.home import Reception, StateHome
+
+OnApplied = Callable[[int, Sequence[bytes]], None]
+"""Called with the index applied and the keys that changed."""
+
+EntryListener = Callable[[Sequence[Entry], Sequence[Sequence[Outcome]]], None]
+"""Called with entries as they are applied, and the outcomes of each one's batches."""
 
 _FREQUENT = frozenset({Append, AppendReply, Commit, ReadIndex, ReadIndexReply})
 """Messages after which a tick is needed only when they bring news."""
@@ -55,8 +82,22 @@ _FREQUENT = frozenset({Append, AppendReply, Commit, ReadIndex, ReadIndexReply})
 _log = structlog.get_logger(__name__)
 
 
-class Raft(ApplyingNode):
-    """See the module. Any method may call `wake`. Raises Corruption when journal and state disagree."""
+class Condemning:
+    """What looks at this node's state and finds it wrong ends the node for good, not until it is started again."""
+
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
+
+    def __enter__(self) -> None:
+        """Nothing to prepare."""
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        if isinstance(error, Corruption | Diverged):
+            self._journal.condemn()
+
+
+class Raft(Chassis):
+    """See the module."""
 
     def __init__(
         self,
@@ -83,6 +124,7 @@ class Raft(ApplyingNode):
         self._transfer_due_s = float("-inf")
         self._members_announced: tuple[tuple[str, ...], tuple[str, ...]] | None = None
         self._appended = False
+        """Whether something was appended since the last broadcast."""
         self._restless = False
         self._settled_at = -1
         """Up to where the log was when nothing was left to be done; -1 while there is."""
@@ -91,10 +133,56 @@ class Raft(ApplyingNode):
             group_count=limits.group_count, group_bytes=limits.group_bytes, groups_in_flight=limits.groups_in_flight,
         )  # fmt: skip
         self.barriers = Barriers(count_max=limits.reads, first_question=rng.getrandbits(62))
-        super().__init__(
-            node_id, journal=journal, machine=machine, home=home, transport=transport, timing=timing, limits=limits,
-            clock=clock, rng=rng, run_job=run_job, wake=wake, new_question=self.barriers.new_question,
+        self.on_entries: EntryListener | None = None
+        self.machine = machine
+        self._home = home
+        self._jobs = 0
+        self._run_uncounted = run_job
+        self._contact = QuorumContact(clock(), timing, self.barriers.new_question)
+        self._doubted: set[str] = set()
+        self._condemned_if_wrong = Condemning(journal)
+        self.node_id = node_id
+        self.failed: Fatal | None = None
+        self.leadership: Leadership | None = None
+        self.eligible = False
+        self.low_on_room = False
+        self._timing = timing
+        self._limits = limits
+        self._clock = clock
+        self._rng = rng
+        self._wake = wake
+        self._care_due_s = float("-inf")
+        self._campaign = Campaign()
+        self.leader_contact_s = float("-inf")
+        self._votes_held_until_s = clock() + timing.election_min_s  # it may have followed a leader until it ended
+        self._votes_sent_s = float("-inf")
+        self._leader_gone = False
+        """Whether the leader's session changed, or the leader stepped down, since its last message."""
+        self._stepped_s = clock()
+        self._resumed_s = float("-inf")
+        self._connected: set[str] = set()
+        self._new_disk_announced = False
+        self._contacts = Contacts(
+            node_id, journal.configurations, commit=lambda: self.commit, on_change=self._members_changed
+        )
+        self._outbox = Outbox(
+            journal,
+            run_job=self._run_job,
+            clock=clock,
+            deliver=self._deliver,
+            on_synced=self._synced,
+            on_failure=self._sync_failed,
+        )
+        super().__init__(node_id, journal=journal, transport=transport, timing=timing)
+        self._put_off_election(clock())
+        self._trimmer = LogCompactor(journal, machine, limits, run_job=self._run_job, on_failure=self._sync_failed)
+        self._receiver = SnapshotReceiver(
+            home=home, run_job=self._run_job, send=self._send, term=lambda: self.term, wake=wake,
+            on_failure=self._sync_failed,
         )  # fmt: skip
+        self.commit = self.applied = reconcile(journal, machine)
+        self._reporting = Reporting()
+        self.scrub = Scrub(machine, timing, clock())
         self._changes = MemberChanges(journal, timing, self._append_members)
         self.piloting = AutopilotDriver(node_id, journal, self._changes, timing, clock)
         self._on_replaced = on_replaced
@@ -199,7 +287,7 @@ class Raft(ApplyingNode):
         self.proposals.fail(queued=error, appended=error)
         self.barriers.fail(reads or error)
 
-    # State
+    # Status
 
     def is_connected(self, node_id: str) -> bool:
         """Whether there is a session with a member."""
@@ -357,6 +445,758 @@ class Raft(ApplyingNode):
             progress.connected = up
             progress.reset()
         self._attend()
+
+    # Sending messages and running jobs
+
+    def _run_job(self, job: Job, on_done: OnJobDone) -> None:
+        """Run a job in the worker, and know that it runs: the stores are exchanged only when nobody uses them."""
+        self._jobs += 1
+
+        def done(error: BaseException | None) -> None:
+            self._jobs -= 1
+            on_done(error)
+
+        self._run_uncounted(job, done)
+
+    def _send(self, node_id: str, message: Message) -> bool:
+        if self.failed is not None:  # the worker may still report what it did before the process ends
+            return False
+        return self._links_transport.send_to(node_id, message)
+
+    def _attend(self) -> None:
+        """Something rare happened: the next tick looks after everything."""
+        self._care_due_s = float("-inf")
+        self._wake()
+
+    def _post(self, node_id: str, message: Message) -> None:
+        """Send when everything the journal holds now is durable."""
+        self._outbox.post(node_id, message)
+        if self._outbox.due:
+            self._wake()
+
+    def _deliver(self, node_id: str, message: Message) -> None:
+        now_s = self._clock()
+        if node_id != self.node_id:
+            self._send(node_id, message)
+            if isinstance(message, VoteReply) and message.granted and self.role is Role.FOLLOWER:
+                self._put_off_election(now_s)  # the candidate has had its vote only now
+        elif isinstance(message, VoteReply):
+            # The votes were asked for only now. The others' disks may be as slow as this one's.
+            self._votes_sent_s = now_s
+            self._put_off_election(now_s + min(self._outbox.last_sync_s, self._timing.disk_stall_s))
+            self._on_vote_reply(node_id, message)
+
+    def _sync_failed(self, error: BaseException) -> None:
+        if self.failed is None:
+            self.failed = (
+                error if isinstance(error, Fatal) else StorageFailed("the disk refused to make the log durable")
+            )
+            self.failed.__cause__ = error
+        self._wake()
+
+    # Elections: timers and role changes
+
+    @property
+    def is_voter(self) -> bool:
+        """Whether the configuration in effect lets this node vote and lead."""
+        return self.node_id in self.log.configurations.voters
+
+    def _put_off_election(self, now_s: float) -> None:
+        self.election_deadline_s = now_s + self._SyncObj__generateRaftTimeout()
+
+    def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
+        """pysyncobj's election timeout, by the generator passed in. An ineligible node lets eligible ones go first."""
+        spread = self._timing.election_max_s - self._timing.election_min_s
+        timeout = self._timing.election_min_s + spread * self._rng.random()
+        return timeout if self.eligible else timeout + self._timing.election_max_s
+
+    def _note_step(self, now_s: float) -> None:
+        """Called with every step: sees that the process was stopped for a while, so that what it reads now is old."""
+        if now_s - self._stepped_s > self._timing.quorum_timeout_s:
+            self._resumed_s = now_s
+        self._stepped_s = now_s
+
+    def _disk_is_stalled(self, now_s: float) -> bool:
+        return self._outbox.busy_s(now_s) > self._timing.disk_stall_s
+
+    def _note_leader(self, now_s: float) -> None:
+        self.leader_contact_s = now_s
+        self._leader_gone = False
+        self._votes_held_until_s = now_s + self._timing.election_min_s
+
+    @property
+    def _tolerance_s(self) -> float:
+        """How much longer than the election timeout this node waits for its leader; 0 if the leader is gone."""
+        if self._leader_gone or self.leader_id not in self._connected:
+            return 0.0
+        return self._timing.silence_tolerance_s
+
+    @property
+    def _election_due_s(self) -> float:
+        return self.election_deadline_s + self._tolerance_s
+
+    def _note_not_leading(self, node_id: str) -> None:
+        """Stop tolerating the silence of `node_id`, if it is the leader. All followers learn this at the same moment,
+        so each waits for a random time to avoid a split vote."""
+        if node_id != self.leader_id:
+            return
+        if self._tolerance_s and self.election_deadline_s < self._clock():
+            spread_s = self._timing.election_max_s - self._timing.election_min_s
+            self.election_deadline_s = self._clock() + spread_s * self._rng.random()
+        self._leader_gone = True
+
+    def _awaits_leader(self, now_s: float) -> bool:
+        """Whether this node still tolerates its leader's silence, and therefore supports no other candidate."""
+        tolerance_s = self._tolerance_s
+        return tolerance_s > 0 and now_s < self.leader_contact_s + self._timing.election_min_s + tolerance_s
+
+    def _holds_votes(self, now_s: float) -> bool:
+        """Whether a leader may count on this node to vote for nobody, of whatever term (see `lease.py`)."""
+        return self.role is Role.LEADER or now_s < self._votes_held_until_s
+
+    def _leader_is_alive(self, now_s: float) -> bool:
+        if self.role is Role.LEADER:
+            return True
+        return bool(self.leader_id) and now_s - self.leader_contact_s < self._timing.election_min_s
+
+    @property
+    def has_no_leader(self) -> bool:
+        """Whether this node neither leads nor had contact with a leader within the shortest election timeout."""
+        return not self._leader_is_alive(self._clock())
+
+    def _follow(self, term: int, leader_id: str) -> None:
+        """Become (or stay) a follower in `term`."""
+        now_s = self._clock()
+        if term > self.term:
+            self.set_term(term, None)
+        if self.role is not Role.FOLLOWER:
+            self._campaign.end()
+            self.set_role(Role.FOLLOWER)
+            self._put_off_election(now_s)
+        self.leader_id = leader_id
+        if self.leadership is not None:
+            ended, self.leadership = self.leadership, None
+            self._leadership_ended(ended)
+
+    def _lead(self) -> None:
+        """Won the election: begin the term with a no-op (the term's guard for reads and membership changes)."""
+        now_s = self._clock()
+        self._campaign.end()
+        self.leadership = Leadership(
+            self_id=self.node_id, term=self.term, journal=self.log, timing=self._timing, limits=self._limits,
+            now_s=now_s, send=self._send,
+        )  # fmt: skip
+        self.leadership.commit = self.commit
+        self.log.stamp = lambda: self.leadership.cluster_time_ms(self._clock()) if self.leadership else 0
+        self._leadership_began(self.leadership)
+        self.transition("onBecomeLeader")
+
+    # Elections: campaigning
+
+    def _election_due(self, now_s: float) -> None:
+        """There was no contact with a leader for an election timeout."""
+        if not (self.log.settled or self._disk_is_stalled(now_s)):
+            return  # a vote of this node is on its way to the disk: what it leads to is still to come
+        self._put_off_election(now_s)
+        self.leader_id = ""
+        if self._disk_is_stalled(now_s):
+            return
+        if not self.is_voter:
+            for voter in self._other_voters():
+                self._send(voter, PreVote(0, 0, 0))
+            return
+        if self.role is Role.CANDIDATE:
+            self.set_role(Role.FOLLOWER)
+        if not self._may_stand:
+            self._announce_new_disk()
+            for voter in self._other_voters():
+                self._send(voter, PreVote(0, 0, 0))
+            return
+        self._campaign.begin(Phase.PRE_VOTE, self.term + 1)
+        last = self.log.last
+        for voter in self._other_voters():
+            self._send(voter, PreVote(self.term + 1, last.index, last.term, self._address, not self.log.founded))
+        if self._campaign.granted(Phase.PRE_VOTE, self.term + 1, self.node_id, self.log.configurations.voters):
+            self._stand(transfer=False)
+
+    def _stand(self, *, transfer: bool) -> None:
+        """Stand for election in a new term. The own vote counts when it is durable, like any other."""
+        self._put_off_election(self._clock())
+        self.leader_id = ""
+        founding = not (self.log.founded or transfer)
+        self.log.vouch()
+        self.set_role(Role.CANDIDATE)
+        self.set_term(self.term + 1, self.node_id)
+        self._campaign.begin(Phase.VOTE, self.term)
+        last = self.log.last
+        for voter in self._other_voters():
+            self._post(voter, Vote(self.term, last.index, last.term, transfer, self._address, founding))
+        self._post(self.node_id, VoteReply(self.term, granted=True))
+
+    def _drop_late_campaign(self) -> None:
+        """After its deadline a campaign is over, whether or not a tick has seen that yet: the node may have been
+        stopped since, and the votes may have waited in a socket."""
+        if self._clock() >= self.election_deadline_s:
+            self._campaign.end()
+
+    @property
+    def _may_stand(self) -> bool:
+        log = self.log
+        return may_stand(vouched=log.vouched, founded=log.founded, last_index=log.last_index)
+
+    def _may_vote(self, message: PreVote | Vote) -> bool:
+        log = self.log
+        allowed = may_vote(
+            vouched=log.vouched, founded=log.founded, last_index=log.last_index, founding=message.founding
+        )
+        if not allowed:
+            self._announce_new_disk()
+        return allowed
+
+    def _announce_new_disk(self) -> None:
+        if not self._new_disk_announced:
+            self._new_disk_announced = True
+            _log.error(
+                "new_disk_does_not_vote",
+                member=self.node_id,
+                last_index=self.log.last_index,
+                advice="the cluster has a history, and this data folder is new: it gives no vote until a leader has "
+                "brought it up to date. If the folder of a member was replaced: remove this node from the cluster with "
+                "`holdfast operator raft remove-peer` and join the machine under a new node id; while no leader is "
+                "elected, start the other members first",
+            )
+
+    @property
+    def _address(self) -> str:
+        member = self.log.configurations.current.member(self.node_id)
+        return "" if member is None else member.cluster_address
+
+    def _other_voters(self) -> list[str]:
+        return [voter for voter in self.log.configurations.voters if voter != self.node_id]
+
+    def _has_log_of(self, message: PreVote | Vote) -> bool:
+        last = self.log.last
+        return log_is_up_to_date(
+            candidate_term=message.last_term, candidate_index=message.last_index,
+            last_term=last.term, last_index=last.index,
+        )  # fmt: skip
+
+    # Elections: message handlers
+
+    def _on_pre_vote(self, node_id: str, message: PreVote) -> None:
+        self._note_not_leading(node_id)
+        self._contacts.call_back(node_id, message.address)
+        granted = grants_pre_vote(
+            asked_term=message.term,
+            own_term=self.term,
+            up_to_date=self._has_log_of(message) and self._may_vote(message),
+            votes_held=self._holds_votes(self._clock()),
+        )
+        granted = granted and not self._awaits_leader(self._clock())
+        contacts = () if granted else self.log.configurations.current.contacts
+        self._send(node_id, PreVoteReply(self.term, message.term, granted, contacts, self.log.founded))
+
+    def _on_pre_vote_reply(self, node_id: str, message: PreVoteReply) -> None:
+        if message.founded:
+            self.log.note_founded()
+        if not message.granted:
+            if message.term > self.term:
+                self._follow(message.term, "")
+            self._contacts.meet(dict(message.contacts))
+            return
+        self._drop_late_campaign()
+        voters = self.log.configurations.voters
+        if (
+            message.asked_term == self.term + 1
+            and self._may_stand
+            and self._campaign.granted(Phase.PRE_VOTE, message.asked_term, node_id, voters)
+        ):
+            self._stand(transfer=False)
+
+    def _on_vote(self, node_id: str, message: Vote) -> None:
+        if not message.transfer and self._holds_votes(self._clock()):
+            return
+        self._contacts.call_back(node_id, message.address)
+        if message.term > self.term:
+            self._follow(message.term, "")
+        granted = self.role is Role.FOLLOWER and grants_vote(
+            asked_term=message.term,
+            own_term=self.term,
+            voted_for=self.voted_for,
+            candidate=node_id,
+            up_to_date=self._has_log_of(message) and self._may_vote(message),
+        )
+        if granted:
+            self.log.vouch()
+            self.set_term(self.term, node_id)
+            self._campaign.end()
+            self._put_off_election(self._clock())
+        self._post(node_id, VoteReply(self.term, granted))
+
+    def _on_vote_reply(self, node_id: str, message: VoteReply) -> None:
+        if message.term > self.term:
+            self._follow(message.term, "")
+            return
+        self._drop_late_campaign()
+        voters = self.log.configurations.voters
+        if message.granted and self._campaign.granted(Phase.VOTE, message.term, node_id, voters):
+            assert self.role is Role.CANDIDATE, "only a candidate collects votes"
+            assert message.term == self.term, "a candidate collects votes of its own term"
+            self._lead()
+
+    def _on_timeout_now(self, node_id: str, message: TimeoutNow) -> None:
+        if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.vouched:
+            now_s = self._clock()
+            # A request that waited while this process was stopped is read in its first moments.
+            if self._disk_is_stalled(now_s) or now_s - self._resumed_s < 2 * self._timing.heartbeat_s:
+                _log.warning("leadership_not_taken_over", from_node=node_id, term=self.term)
+                return
+            _log.info("leadership_taken_over", from_node=node_id, term=self.term + 1)
+            self._stand(transfer=True)
+
+    # Follower: log replication
+
+    def _from_leader(self, node_id: str, term: int) -> bool:
+        """Whether a leader's message is of the current term (or a later one, which is adopted)."""
+        if term < self.term:
+            return False
+        if term == self.term and self.role is Role.LEADER:
+            raise Diverged(
+                f"two nodes lead in term {term}: this node and another; data folders were copied or restored"
+            )
+        if term > self.term or self.role is not Role.FOLLOWER or self.leader_id != node_id:
+            self._follow(term, node_id)
+        now_s = self._clock()
+        if now_s - self.leader_contact_s > self._timing.quorum_timeout_s:
+            self._contact.silence_ended(now_s)
+            self._attend()
+        self._note_leader(now_s)
+        self._campaign.end()
+        self._put_off_election(now_s)
+        return True
+
+    def _on_append(self, node_id: str, message: Append) -> None:
+        if not self._from_leader(node_id, message.term):
+            self._reply(node_id, AppendReply(self.term, False, 0, 0, 0, self.eligible), settled=True)
+            return
+        self._contact.reported(self.leader_contact_s - message.quorum_age_ms / 1000)
+        if message.contacts:
+            self._contacts.meet(dict(message.contacts))
+        self._contacts.forget_callers()
+        if message.commit > 1:
+            self.log.note_founded()
+        if message.owed and not self._holds(message.owed):
+            self._owe(message.owed)
+        if not self.log.vouched and self.voted_for is None:
+            self.set_term(self.term, node_id)  # the disk before may have voted in this term
+        self._reporting.received(message.sample, message.agreed)
+        own = self.machine.digest_at(message.sample.index)
+        if message.sample.index and own is not None and own != message.sample.digest:
+            self._doubt(message.sample.index, node_id)
+        verdict = accept(self.log, self.commit, message)
+        if not verdict.accepted:
+            reply = self._judged(message, accepted=False, index=verdict.index)
+            self._reply(node_id, reply, settled=True)
+            return
+        if not self.log.vouched and self._holds(self.log.owed(self.term)):
+            self.log.vouch()
+            _log.info("new_disk_brought_up_to_date", member=self.node_id, last_index=self.log.last_index)
+        if not message.contacts and verdict.index >= message.commit and node_id in self.log.configurations.peers:
+            self._contacts.forget_sent()
+        self.commit = max(self.commit, min(message.commit, verdict.index))
+        self._trimmer.held_by_all(message.trim)
+        # A heartbeat is answered with what is durable by now: reads and contact need not wait for the disk.
+        index = verdict.index if message.entries else min(verdict.index, self.log.synced)
+        reply = self._judged(message, accepted=True, index=index)
+        self._reply(node_id, reply, settled=index <= self.log.synced)
+
+    def _holds(self, index: int) -> bool:
+        """Whether the log is the same as the log of the current leader up to `index`, and to an entry of its term."""
+        return self.log.last.term == self.term and self.log.last_index >= index
+
+    def _owe(self, index: int) -> None:
+        if self.log.vouched:
+            _log.error(
+                "disk_forgot_acknowledged_entries",
+                member=self.node_id,
+                last_index=self.log.last_index,
+                acknowledged_index=index,
+                advice="the disk was restored to an earlier state: this node gives no vote until it is filled again, "
+                "which happens by itself",
+            )
+        self.log.owe(self.term, index)
+
+    def _judged(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
+        rejected = 0 if accepted else message.prev_index
+        return AppendReply(
+            self.term, accepted, index, rejected, message.stamp, self.eligible, self._state_report(),
+            int(self._timing.election_min_s * 1000), self.log.owed(self.term), self.low_on_room,
+        )  # fmt: skip
+
+    def _reply(self, node_id: str, reply: AppendReply, *, settled: bool) -> None:
+        """Send at once when everything the reply claims is durable, else after the next sync."""
+        if settled and self.log.settled:
+            self._send(node_id, reply)
+        else:
+            self._post(node_id, reply)
+
+    def _on_commit(self, node_id: str, message: Commit) -> None:
+        if message.term != self.term or node_id != self.leader_id or self.role is not Role.FOLLOWER:
+            return
+        entry = self.log.at(message.index)
+        if entry is not None and entry.term == message.index_term:
+            self.commit = max(self.commit, message.index)
+
+    # Follower: comparing state digests
+
+    def _mark(self, index: int) -> StateMark:
+        digest = self.machine.digest_at(index) if index else None
+        return StateMark() if digest is None else StateMark(index, digest)
+
+    def _state_report(self) -> StateMark:
+        return self._mark(self._reporting.due(self.applied))
+
+    def _compare_state(self) -> None:
+        """Raises Diverged when this node's state is not what a majority has."""
+        own = self._mark(self._reporting.agreed_index)
+        if own.index:
+            self._reporting.compare(own)
+
+    def _doubt(self, index: int, other: str) -> None:
+        """This node's state and another's differ, and which is right is not known."""
+        if other not in self._doubted:
+            self._doubted.add(other)
+            _log.error(
+                "state_differs",
+                index=index,
+                member=other,
+                advice="both read their records again, and the one whose state is wrong stops; if none does, see "
+                "docs/operations/damaged-node.md#replicas-that-differ",
+            )
+        self.scrub.hasten(self._clock())
+
+    # Follower: snapshots
+
+    def _on_snapshot_offer(self, node_id: str, message: SnapshotOffer) -> None:
+        if not self._from_leader(node_id, message.term):
+            self._send(node_id, SnapshotProgress(self.term, message.id, message.attempt, 0))
+        elif not self._needs_no_snapshot(message.at):
+            self._receiver.offered(node_id, message)
+
+    def _on_snapshot_chunk(self, node_id: str, message: SnapshotChunk) -> None:
+        if not self._from_leader(node_id, message.term):
+            self._send(node_id, SnapshotProgress(self.term, message.id, 0, 0))
+        else:
+            self._receiver.received(node_id, message)
+
+    def _needs_no_snapshot(self, at: Position) -> bool:
+        """Whether the own log leads to a snapshot's position. What a snapshot holds is committed; that moves the own
+        commit index only where the digests show that both logs are the same up to there."""
+        if at.index <= self.commit:
+            return True
+        if reaches(self.log, at):
+            self.commit = at.index
+            self._wake()
+            return True
+        return False
+
+    def _install_snapshot(self, ready: Receiving) -> None:
+        """Exchange the state and begin the log anew, unless the log has overtaken the snapshot."""
+        at = ready.restart.at
+        if self._needs_no_snapshot(at):
+            self._receiver.drop()
+            return
+        if self._jobs:
+            return
+        self._follow(self.term, self.leader_id)
+        self._campaign.end()
+        self.scrub.abandon()
+        self.commit = self.applied = at.index
+        changed = install(ready, journal=self.log, machine=self.machine, home=self._home)
+        self._receiver.installed()
+        _log.info("snapshot_installed", index=at.index, term=at.term)
+        self._state_exchanged(at.index, changed)
+
+    # Leader: quorum check and readiness
+
+    def _check_usable(self) -> None:
+        if self.failed is not None:
+            raise self.failed
+        self._check_quorum(self._clock())
+
+    def _check_quorum(self, now_s: float) -> None:
+        """A leader that is out of contact (or was stopped for a while) must not act as one, not even once."""
+        leadership = self.leadership
+        if leadership is None:
+            return
+        if not leadership.in_contact(now_s):
+            _log.warning("quorum_lost", term=self.term)
+            self._follow(self.term, "")
+        elif self._disk_is_stalled(now_s):
+            _log.error("disk_stalled_leader_steps_down", term=self.term)
+            self._follow(self.term, "")
+            for voter in self._other_voters():  # this node will not campaign, so tell the others not to wait for it
+                self._send(voter, PreVote(0, 0, 0))
+
+    @property
+    def eligible(self) -> bool:
+        """Whether this node can serve as the active node: it was set so, and it waits for no content of a restore."""
+        return self._announced_eligible and not self.restores.wanted
+
+    @eligible.setter
+    def eligible(self, eligible: bool) -> None:
+        self._announced_eligible = eligible
+
+    @property
+    def ready(self) -> bool:
+        """Whether this node leads and has applied the no-op of its term."""
+        return self.leadership is not None and self.applied >= self.leadership.noop_index
+
+    # Leader: membership changes, restores and leadership transfer
+
+    def change_members(
+        self, change: Callable[[Configuration], Configuration], on_done: OnChangeDone, *, force: bool = False
+    ) -> None:
+        """Append a membership change at once. Raises NotLeader, and as `MemberChanges.begin`."""
+        self._check_usable()
+        leadership = self.leadership
+        if leadership is None:
+            raise not_leader(self.leader_id)
+        now_s = self._clock()
+        self.piloting.look(leadership, now_s)
+        self._changes.begin(leadership, change, on_done, now_s=now_s, force=force)
+        self._attend()
+
+    def restore(self, restoration: Restoration, on_done: OnChangeDone) -> None:
+        """Append the entry that replaces the state. Nothing else is proposed until it is applied; then this node stops
+        leading, so that whoever knows something of the state begins anew. Raises NotLeader or Conflict."""
+        self._check_usable()
+        leadership = self.leadership
+        if leadership is None:
+            raise not_leader(self.leader_id)
+        if not self.ready or leadership.transferring or self.restores.holds_proposals(self.applied):
+            raise Conflict("a restore is under way, or leadership is changing hands; try again in a moment")
+        if not self.restores.has(restoration.sha256):
+            raise Conflict("another restore took the place of this one while it was prepared; try again")
+        index = self._append_own(leadership, Kind.RESTORE, restore.encode(restoration)).index
+        self.restores.appended(index, on_done)
+        self._attend()
+
+    def transfer(self, target: str) -> None:
+        """Begin to hand leadership to a member that `Leadership.successors` names."""
+        assert self.leadership is not None, "only a leader hands leadership over"
+        self.leadership.begin_transfer(target, self._clock())
+        self._attend()
+
+    # Leader: start and end of a term
+
+    def _leadership_began(self, leadership: Leadership) -> None:
+        leadership.follow_members(self._contacts.members(), self._connected, self._votes_sent_s)
+        self._receiver.drop()
+        self._sender = SnapshotSender(
+            term=self.term, home=self._home, machine=self.machine, journal=self.log, timing=self._timing,
+            limits=self._limits, rng=self._rng, run_job=self._run_job, send=self._send, wake=self._wake,
+            on_failure=self._sync_failed,
+        )  # fmt: skip
+        self._contacts.forget_sent()
+
+    def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
+        """In place of pysyncobj's: the same, without its next and match tables and its wall clock."""
+        self.leader_id = self.node_id
+        self.set_role(Role.LEADER)
+        self.log.add(bytes([Kind.NOOP]), self.log.last_index + 1, self.term)
+        self._appended = True
+        self._wake()
+
+    def _leadership_ended(self, ended: Leadership) -> None:
+        self._changes.fail(outcome_unknown)
+        self.restores.fail(outcome_unknown)
+        self._contact.had_while_leading(ended.quorum_contact_s(self._clock()))
+        ended.rounds.abandon()
+        if self._sender is not None:
+            sender, self._sender = self._sender, None
+            sender.end()
+        self.proposals.leadership_lost(self.leader_id)
+
+    # Leader: the tick
+
+    def _drive_leadership(self, leadership: Leadership, now_s: float, committed: int, *, cares: bool) -> None:
+        removed = self._removed()
+        if self.proposals.queued and not removed:
+            self._append_proposals(leadership)
+        if cares:
+            self.piloting.step(leadership, now_s)
+            self._hand_over_if_ineligible(leadership, now_s)
+        leadership.drive_transfer(now_s)
+        if self._sender is not None and (cares or self._sender.active):
+            self._sender.step(leadership.progress, now_s)
+            leadership.held_from = self._sender.holds_from
+        if self._appended or leadership.broadcast_due(now_s):
+            self._appended = False
+            leadership.broadcast(now_s)
+        elif self.commit > committed:
+            leadership.committed(now_s)
+        leadership.send_commit_if_due(now_s)
+        leadership.confirm_reads()
+        if cares:
+            if leadership.compare_due(now_s):
+                with self._condemned_if_wrong:
+                    leadership.comparison.take(self._mark(self.applied), self.log.configurations.voters)
+            self._trimmer.held_by_all(leadership.trim_index())
+        # Its own end is applied first, so that whoever asked for it is answered. A disk that hangs ends this wait.
+        if removed and self.applied >= self.log.configurations.index:
+            _log.info("leader_left_the_cluster", term=self.term)
+            leadership.broadcast(now_s)
+            self._follow(self.term, "")
+
+    def _removed(self) -> bool:
+        """Whether it is committed that this node does not vote."""
+        return not self.is_voter and self.commit >= self.log.configurations.index
+
+    def _advance_commit(self, leadership: Leadership) -> None:
+        self.commit = leadership.commit = max(self.commit, leadership.committable())
+
+    def _append_proposals(self, leadership: Leadership) -> None:
+        appended_bytes = 0
+        while (
+            self.proposals.due
+            and not leadership.transferring
+            and not self.restores.holds_proposals(self.applied)
+            and self.proposals.uncommitted_bytes < self._limits.uncommitted_bytes
+        ):
+            if appended_bytes >= self._limits.tick_bytes:
+                self._wake()
+                return
+            group = self.proposals.take_group()
+            if group:
+                payload = join_batches([proposal.encoded for proposal in group])
+                entry = self._append_own(leadership, Kind.BATCHES, payload)
+                self.proposals.appended(entry.index, entry.term, group)
+                appended_bytes += len(payload)
+
+    def _append_own(self, leadership: Leadership, kind: Kind, payload: bytes) -> Entry:
+        time_ms = leadership.cluster_time_ms(self._clock())
+        entry = follow(self.log.last, term=self.term, cluster_time_ms=time_ms, kind=kind, payload=payload)
+        self.log.append(entry)
+        self._appended = True
+        return entry
+
+    def _append_members(self, configuration: Configuration) -> int:
+        assert self.leadership is not None, "only a leader appends"
+        return self._append_own(self.leadership, Kind.MEMBERSHIP, membership.encode(configuration)).index
+
+    def _hand_over_if_ineligible(self, leadership: Leadership, now_s: float) -> None:
+        if self.eligible or leadership.transferring or now_s < self._transfer_due_s:
+            return
+        if not self.ready and not self.restores.wanted:
+            return
+        successor = next((name for name in leadership.successors() if leadership.progress[name].eligible), "")
+        if successor:
+            self._transfer_due_s = now_s + self._timing.transfer_timeout_s + self._timing.transfer_backoff_s
+            _log.info("ineligible_leader_hands_over", target=successor, term=self.term)
+            leadership.begin_transfer(successor, now_s)
+
+    # Leader: message handlers
+
+    def _on_append_reply(self, node_id: str, message: AppendReply) -> None:
+        if message.term > self.term:
+            self._follow(message.term, "")
+        elif self.leadership is not None and message.term == self.term:
+            self.leadership.replied(node_id, message)
+            if not message.state.index:
+                return
+            comparison = self.leadership.comparison
+            with self._condemned_if_wrong:
+                differs = comparison.reported(node_id, message.state, self.log.configurations.voters)
+            if differs:
+                self._doubt(message.state.index, node_id)
+
+    def _on_snapshot_progress(self, node_id: str, message: SnapshotProgress) -> None:
+        if message.term > self.term:
+            self._follow(message.term, "")
+        elif self._sender is not None and message.term == self.term:
+            self._sender.progressed(node_id, message, self._clock())
+
+    # Applying committed entries
+
+    def _apply(self) -> None:
+        """Apply a chunk of what is committed and durable here. Never beyond the synced log, so that after a crash the
+        state is always a point on it."""
+        until = min(self.commit, self.log.synced)
+        if self.applied >= until or self._copier.copying or (self._sender is not None and self._sender.copier.copying):
+            return
+        count = min(until - self.applied, self._limits.apply_entries)
+        entries = self.log.between(self.applied + 1, count=count, bytes_max=self._limits.apply_bytes)
+        entries = restore.before_restore(entries)
+        if not entries:
+            self._apply_restore(self.log.entry(self.applied + 1))
+            return
+        try:
+            chunk = self.machine.apply(entries)
+        except Fatal:
+            raise
+        except Exception as error:
+            raise Fatal(f"applying entries from {entries[0].index} on failed; the node must not carry on") from error
+        if self.applied < (0 if self.leadership is None else self.leadership.noop_index) <= entries[-1].index:
+            self.turns += 1  # ready
+        self.applied = entries[-1].index
+        for entry, outcomes in zip(entries, chunk.outcomes, strict=True):
+            self.proposals.applied(entry.index, entry.term, outcomes)
+            if entry.kind is Kind.MEMBERSHIP:
+                self._member_change_applied(entry)
+        if self.on_entries is not None:
+            self.on_entries(entries, chunk.outcomes)
+        self._on_applied(self.applied, chunk.changed)
+        self.barriers.applied(self.applied)
+        if self.applied < until:
+            self._wake()
+
+    def _member_change_applied(self, entry: Entry) -> None:
+        on_done = self._changes.applied(entry.index)
+        if self.leadership is not None:
+            self.leadership.send_commit()
+        self._members_changed()
+        if on_done is not None:
+            on_done(entry.index)
+
+    def _apply_restore(self, entry: Entry) -> None:
+        """Put the prepared content in the place of the state. A crash before it is in place leaves the old state, which
+        comes to this entry again; one after it leaves the state as of this entry."""
+        restoration = restore.decode(entry)
+        if not restoration.allowed(self.machine):
+            self.machine.apply([entry])
+            self.applied = entry.index
+            _log.warning("restore_refused", index=entry.index)
+            self.barriers.applied(self.applied)
+            self.restores.refused(entry.index)
+            self._wake()
+            return
+        content = self.restores.content(restoration)
+        if content is None or self._jobs:
+            return
+        self.scrub.abandon()
+        changed = restore.exchange(content, machine=self.machine, home=self._home, entry=entry)
+        self.applied = entry.index
+        _log.warning("state_restored", index=entry.index, keys_replaced=restoration.replace_keys)
+        self._run_job(self._home.tidy, self._tidied)
+        self._state_exchanged(entry.index, changed)
+        self.restores.done(entry.index)
+        if self.leadership is not None:
+            self.leadership.send_commit()
+            self._follow(self.term, "")
+        self._wake()
+
+    def _tidied(self, error: BaseException | None) -> None:
+        if error is not None:
+            self._sync_failed(error)
+
+    def _state_exchanged(self, index: int, changed: Sequence[bytes]) -> None:
+        """Whoever holds keys or anything else of the state before is notified before anybody reads the new one."""
+        before, self._keys_replaced_at = self._keys_replaced_at, self.machine.keys_replaced_at
+        self.restores.passed()
+        self._on_replaced(self._keys_replaced_at != before)
+        self._on_applied(index, changed)
+        self.barriers.applied(index)
 
 
 def no_leader(leader_id: str) -> NoLeader:

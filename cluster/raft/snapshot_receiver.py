@@ -1,5 +1,5 @@
 """Receiving a snapshot: chunk after chunk into a folder beside the state, in the worker thread, until all of it is
-there, durable and verified. When and how it is installed is not decided here (`follower.py`,
+there, durable and verified. When and how it is installed is not decided here (`raft.py`,
 `snapshot_install.py`).
 
 A reception outlives lost sessions: an offer of the same snapshot is answered with what there is of it. Another offer

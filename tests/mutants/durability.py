@@ -14,7 +14,7 @@ MUTANTS = (
     Mutant(
         "acknowledged_before_the_sync",
         "a follower loses entries that the leader counted",
-        raft("follower"),
+        raft("raft"),
         "        self._reply(node_id, reply, settled=index <= self.log.synced)",
         "        self._reply(node_id, reply, settled=True)",
         (scene("paper_5_durable_before_answer"), safety("an_acknowledgement_leaves_only_after_the_sync")),
@@ -22,7 +22,7 @@ MUTANTS = (
     Mutant(
         "answered_in_a_term_that_is_not_durable",
         "after a loss of power a node takes orders of a term that it had left",
-        raft("follower"),
+        raft("raft"),
         "        if settled and self.log.settled:",
         "        if settled:",
         (safety("a_term_is_durable_before_anything_is_answered_in_it"),),
@@ -72,7 +72,7 @@ MUTANTS = (
     Mutant(
         "applied_beyond_the_disk",
         "after a loss of power the state is ahead of the log",
-        raft("applying_node"),
+        raft("raft"),
         "        until = min(self.commit, self.log.synced)",
         "        until = self.commit",
         (safety("nothing_is_applied_that_is_not_durable_here"), scene("paper_5_durable_before_answer")),
@@ -146,7 +146,7 @@ MUTANTS = (
     Mutant(
         "failed_node_goes_on_talking",
         "a node whose disk refused its log still tells others what it has",
-        raft("elections"),
+        raft("raft"),
         "        if self.failed is not None:  # the worker",
         "        if self.failed is not None and not node_id:  # the worker",
         (unit("snapshots", "a_node_whose_disk_failed_says_nothing_more_of_what_it_received"),),

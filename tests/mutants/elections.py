@@ -30,7 +30,7 @@ MUTANTS = (
     Mutant(
         "vote_not_durable_before_the_reply",
         "after a loss of power the voter votes again in the same term",
-        raft("elections"),
+        raft("raft"),
         "        self._post(node_id, VoteReply(self.term, granted))",
         "        self._send(node_id, VoteReply(self.term, granted))",
         (scene("paper_5_2_one_vote_a_term"), safety("a_vote_is_durable_before_it_is_sent")),
@@ -38,7 +38,7 @@ MUTANTS = (
     Mutant(
         "own_vote_counts_at_once",
         "a candidate leads in a term that its disk does not know, and may vote in it again after a loss of power",
-        raft("elections"),
+        raft("raft"),
         "        self._post(self.node_id, VoteReply(self.term, granted=True))",
         "        self._on_vote_reply(self.node_id, VoteReply(self.term, granted=True))",
         (safety("a_candidates_own_vote_counts_only_when_it_is_durable"), scene("paper_5_2_own_vote")),
@@ -54,7 +54,7 @@ MUTANTS = (
     Mutant(
         "pre_vote_raises_the_term",
         "a node that was cut off deposes a living leader when it comes back",
-        raft("elections"),
+        raft("raft"),
         "        self._contacts.call_back(node_id, message.address)\n        granted = grants_pre_vote(",
         "        if message.term > self.term:\n            self._follow(message.term, '')\n"
         "        granted = grants_pre_vote(",
@@ -71,7 +71,7 @@ MUTANTS = (
     Mutant(
         "votes_while_a_leader_lives",
         "a removed or restarted node deposes a living leader",
-        raft("elections"),
+        raft("raft"),
         "        if not message.transfer and self._holds_votes(self._clock()):\n            return\n",
         "",
         (
@@ -93,7 +93,7 @@ MUTANTS = (
     Mutant(
         "late_votes_count",
         "a candidate that was stopped leads on votes of long ago, with the others past it",
-        raft("elections"),
+        raft("raft"),
         "        if self._clock() >= self.election_deadline_s:\n            self._campaign.end()",
         "        pass",
         (unit("liveness", "a_vote_that_waited_while_the_candidate_was_stopped_does_not_make_it_lead"),),
@@ -101,7 +101,7 @@ MUTANTS = (
     Mutant(
         "anyone_starts_an_election",
         "a message of an earlier term, or of another node, ends a living leader's term",
-        raft("elections"),
+        raft("raft"),
         "if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.vouched:",
         "if self.is_voter and self.log.vouched:",
         (safety("only_the_current_leader_can_make_a_node_campaign_at_once"),),
@@ -125,7 +125,7 @@ MUTANTS = (
     Mutant(
         "replaced_disk_is_vouched_for_too_early",
         "a replaced disk votes before it holds all that its member acknowledged",
-        raft("follower"),
+        raft("raft"),
         "if not self.log.vouched and self._holds(self.log.owed(self.term)):",
         "if not self.log.vouched:",
         (unit("new_disk", "a_new_disk_votes_once_it_holds_an_entry_of_its_leaders_own_term"),),
@@ -133,7 +133,7 @@ MUTANTS = (
     Mutant(
         "restored_disk_keeps_its_vote",
         "a disk that went back to an earlier state elects somebody who lacks what it had acknowledged",
-        raft("follower"),
+        raft("raft"),
         "            self._owe(message.owed)\n",
         "            pass\n",
         (unit("new_disk", "a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknowledged"),),
@@ -141,7 +141,7 @@ MUTANTS = (
     Mutant(
         "restored_disk_is_vouched_for_too_early",
         "a disk that went back votes when it has some entry of the leader's term, and not all that it had acknowledged",
-        raft("follower"),
+        raft("raft"),
         "self._holds(self.log.owed(self.term))",
         "self._holds(0)",
         (unit("new_disk", "a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknowledged"),),
@@ -157,7 +157,7 @@ MUTANTS = (
     Mutant(
         "earlier_terms_are_followed",
         "a deposed leader overwrites what its successor committed",
-        raft("follower"),
+        raft("raft"),
         "        if term < self.term:\n            return False\n",
         "",
         (
@@ -168,7 +168,7 @@ MUTANTS = (
     Mutant(
         "second_leader_of_a_term_is_followed",
         "two histories of one term, as copied data folders make them, are mixed",
-        raft("follower"),
+        raft("raft"),
         "        if term == self.term and self.role is Role.LEADER:\n            raise Diverged",
         "        if term < 0 and self.role is Role.LEADER:\n            raise Diverged",
         (safety("another_leader_of_the_same_term_stops_a_leader"),),
@@ -176,7 +176,7 @@ MUTANTS = (
     Mutant(
         "campaign_outlives_the_candidacy",
         "a node that follows again is made a leader, or stopped, by a vote that comes late",
-        raft("elections"),
+        raft("raft"),
         "        if self.role is not Role.FOLLOWER:\n            self._campaign.end()\n            self.set_role",
         "        if self.role is not Role.FOLLOWER:\n            self.set_role",
         (safety("votes_that_come_after_a_candidate_gave_way_do_not_count"),),
@@ -184,7 +184,7 @@ MUTANTS = (
     Mutant(
         "learner_takes_over",
         "a member that does not vote becomes leader on an old request",
-        raft("elections"),
+        raft("raft"),
         "node_id == self.leader_id and self.is_voter and self.log.vouched:",
         "node_id == self.leader_id and self.log.vouched:",
         (safety("a_learner_does_not_take_leadership_over"),),
@@ -192,7 +192,7 @@ MUTANTS = (
     Mutant(
         "pre_vote_outlives_the_silence",
         "a pre-vote that comes late deposes a leader that is heard again",
-        raft("follower"),
+        raft("raft"),
         "        self._campaign.end()\n        self._put_off_election(now_s)\n        return True",
         "        self._put_off_election(now_s)\n        return True",
         (safety("a_pre_vote_that_comes_after_a_leader_was_in_contact_does_not_depose_it"),),
@@ -200,7 +200,7 @@ MUTANTS = (
     Mutant(
         "replaced_disk_does_not_learn_of_commits",
         "a replaced disk that a leader has reached goes on voting as if a cluster were being founded",
-        raft("follower"),
+        raft("raft"),
         "        if message.commit > 1:\n            self.log.note_founded()\n",
         "",
         (unit("new_disk", "a_new_disk_learns_from_a_leader_that_something_was_committed_before_it_has_it"),),
@@ -216,7 +216,7 @@ MUTANTS = (
     Mutant(
         "check_quorum_off",
         "a leader that is cut off goes on taking writes and serving clients for ever",
-        raft("leader_node"),
+        raft("raft"),
         "        if not leadership.in_contact(now_s):\n",
         "        if leadership.in_contact(now_s) is None:\n",
         (

@@ -105,7 +105,7 @@ MUTANTS = (
     Mutant(
         "the_condemned_come_back",
         "a node whose records are wrong votes and serves again as soon as it is restarted",
-        raft("follower"),
+        raft("raft"),
         "            self._journal.condemn()\n",
         "            pass\n",
         (

@@ -14,7 +14,7 @@ MUTANTS = (
     Mutant(
         "vote_given_too_early",
         "a voter forgets what its leader counts on as soon as it hears of a later term",
-        raft("elections"),
+        raft("raft"),
         "return self.role is Role.LEADER or now_s < self._votes_held_until_s",
         "return self._leader_is_alive(now_s)",
         (unit("lease", "a_voter_gives_no_vote_of_any_term_while_its_leader_may_have_a_lease"),),
@@ -22,7 +22,7 @@ MUTANTS = (
     Mutant(
         "restarted_voter_votes_at_once",
         "a voter that heard a leader just before it ended elects another while the first still answers reads",
-        raft("elections"),
+        raft("raft"),
         "        self._votes_held_until_s = clock() + timing.election_min_s",
         "        self._votes_held_until_s = clock()",
         (unit("lease", "a_voter_gives_no_vote_right_after_its_restart"),),

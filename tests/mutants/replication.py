@@ -17,7 +17,7 @@ MUTANTS = (
     Mutant(
         "stale_terms_acknowledgements",
         "an acknowledgement of an earlier leadership counts for entries that were overwritten since",
-        raft("leader_node"),
+        raft("raft"),
         "        elif self.leadership is not None and message.term == self.term:\n            self.leadership.replied",
         "        elif self.leadership is not None:\n            self.leadership.replied",
         (scene("fault_b4_stale_acknowledgements"), safety("a_stale_terms_acknowledgement_does_not_count")),
@@ -45,7 +45,7 @@ MUTANTS = (
     Mutant(
         "commit_beyond_what_was_compared",
         "a follower applies entries of its own that its leader does not have",
-        raft("follower"),
+        raft("raft"),
         "self.commit = max(self.commit, min(message.commit, verdict.index))",
         "self.commit = max(self.commit, min(message.commit, self.log.last_index))",
         (
@@ -56,7 +56,7 @@ MUTANTS = (
     Mutant(
         "commit_message_without_its_term",
         "a follower commits another entry than the leader did, at the same index",
-        raft("follower"),
+        raft("raft"),
         "        if entry is not None and entry.term == message.index_term:",
         "        if entry is not None:",
         (safety("a_commit_message_counts_only_for_an_entry_of_that_term_from_the_leader"),),
@@ -64,7 +64,7 @@ MUTANTS = (
     Mutant(
         "commit_falls",
         "a node that was told of a commit forgets it and may truncate what it applied",
-        raft("follower"),
+        raft("raft"),
         "self.commit = max(self.commit, min(message.commit, verdict.index))",
         "self.commit = min(message.commit, verdict.index)",
         (scene("fault_b1_matching_entries_stay"),),
@@ -72,7 +72,7 @@ MUTANTS = (
     Mutant(
         "commit_message_takes_commit_back",
         "a Commit that comes late makes a node forget what is committed",
-        raft("follower"),
+        raft("raft"),
         "            self.commit = max(self.commit, message.index)",
         "            self.commit = message.index",
         (scene("fault_b1_matching_entries_stay"),),

@@ -6,7 +6,7 @@ MUTANTS = (
     Mutant(
         "offer_moves_commit",
         "a deposed leader answers success for writes that were never committed",
-        raft("follower"),
+        raft("raft"),
         "            self._receiver.offered(node_id, message)",
         "            self.commit = max(self.commit, min(message.at.index, self.log.last_index))\n"
         "            self._receiver.offered(node_id, message)",
@@ -34,7 +34,7 @@ MUTANTS = (
     Mutant(
         "snapshot_goes_back",
         "a node goes back to an older state and forgets what it acknowledged",
-        raft("follower"),
+        raft("raft"),
         "        if at.index <= self.commit:\n            return True\n",
         "",
         (unit("snapshots", "a_snapshot_never_goes_backwards"),),
@@ -69,7 +69,7 @@ MUTANTS = (
     Mutant(
         "snapshot_of_an_earlier_term",
         "a deposed leader's snapshot takes the place of the state",
-        raft("follower"),
+        raft("raft"),
         "        if not self._from_leader(node_id, message.term):\n"
         "            self._send(node_id, SnapshotProgress(self.term, message.id, message.attempt, 0))",
         "        if message.term < 0:\n"
@@ -87,7 +87,7 @@ MUTANTS = (
     Mutant(
         "install_under_a_running_job",
         "the stores are exchanged while the worker writes to them",
-        raft("follower"),
+        raft("raft"),
         "        if self._jobs:\n            return\n",
         "",
         (unit("snapshots", "the_stores_are_exchanged_only_when_no_job_uses_them"),),
@@ -95,7 +95,7 @@ MUTANTS = (
     Mutant(
         "applied_while_the_copy_is_made",
         "a snapshot holds more than its position says, and the receiver applies it again",
-        raft("applying_node"),
+        raft("raft"),
         "        if self.applied >= until or self._copier.copying or "
         "(self._sender is not None and self._sender.copier.copying):",
         "        if self.applied >= until:",

@@ -18,7 +18,6 @@ from support.raft_world import CLOCK_SPREAD, Process, Violation, World
 
 from holdfast.cluster.raft import leader
 from holdfast.cluster.raft.admission import admit
-from holdfast.cluster.raft.elections import ElectionNode
 from holdfast.cluster.raft.leader import Leadership
 from holdfast.cluster.raft.messages import AppendReply
 from holdfast.cluster.raft.raft import Raft
@@ -161,9 +160,9 @@ def leases_outlive_their_time(patch: pytest.MonkeyPatch) -> None:
 
 
 def restarted_voters_vote_at_once(patch: pytest.MonkeyPatch) -> None:
-    holds = ElectionNode._holds_votes
+    holds = Raft._holds_votes
     patch.setattr(
-        ElectionNode, "_holds_votes", lambda node, now_s: node.leader_contact_s > float("-inf") and holds(node, now_s)
+        Raft, "_holds_votes", lambda node, now_s: node.leader_contact_s > float("-inf") and holds(node, now_s)
     )
 
 

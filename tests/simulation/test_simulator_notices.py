@@ -11,7 +11,7 @@ from support.sim_checks import PACE
 from support.sim_front import Front
 from support.sim_machines import ClientMachine
 
-from holdfast.cluster.raft import elections
+from holdfast.cluster.raft import raft as raft_module
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
 from holdfast.cluster.raft.outbox import Outbox
@@ -51,7 +51,7 @@ def votes_leave_before_they_are_durable(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_for_older_logs(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(elections, "log_is_up_to_date", lambda **_: True)
+    patch.setattr(raft_module, "log_is_up_to_date", lambda **_: True)
 
 
 def reads_need_no_quorum(patch: pytest.MonkeyPatch) -> None:
