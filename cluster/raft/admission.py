@@ -1,4 +1,4 @@
-"""What may enter the log. A batch that a replica could not apply must never get there: it would stop every node."""
+"""Validation of batches before they enter the log. A batch that a replica cannot apply would stop every node."""
 
 from __future__ import annotations
 
@@ -8,24 +8,28 @@ from holdfast.storage.batch import MAX_BATCH_BYTES, Batch
 from holdfast.storage.keys import KEY_BYTES_MAX
 
 REQUEST_KEY_BYTES_MAX = 64
-"""The longest request key, in bytes; the barrier makes 16."""
+"""Maximum length of a request key. The barrier generates 16-byte keys."""
 
 REPLICATED_BYTES = 16 * 1024
-"""How much larger than the largest batch one may be that holds such a batch of another cluster."""
+"""Extra size allowed for a batch that wraps a batch replicated from another cluster."""
 
 
 def admit(batch: Batch) -> bytes:
-    """The encoded batch. Raises InvalidArgument when it is over the limits or names a key twice."""
+    """Return the encoded batch. Raise InvalidArgument if it exceeds a limit or writes a key twice."""
     own = [*(put.key for put in batch.puts), *batch.deletes]
     if len(set(own)) != len(own):
         raise InvalidArgument("a batch writes a key twice")
     written = own if batch.replicated is None else batch.written
     for key in (*written, *(precondition.key for precondition in batch.preconditions)):
         if not 0 < len(key) <= KEY_BYTES_MAX:
-            raise InvalidArgument(f"a key of {len(key)} bytes; 1 to {KEY_BYTES_MAX} allowed")
+            raise InvalidArgument(f"a storage key of {len(key)} bytes is invalid; 1 to {KEY_BYTES_MAX} allowed")
     if batch.request is not None and not 0 < len(batch.request.key) <= REQUEST_KEY_BYTES_MAX:
-        raise InvalidArgument(f"a request key of {len(batch.request.key)} bytes; 1 to {REQUEST_KEY_BYTES_MAX} allowed")
+        raise InvalidArgument(
+            f"a request key of {len(batch.request.key)} bytes is invalid; 1 to {REQUEST_KEY_BYTES_MAX} allowed"
+        )
     encoded = encode_batch(batch)
     if len(encoded) > MAX_BATCH_BYTES + (REPLICATED_BYTES if batch.replicated is not None else 0):
-        raise InvalidArgument(f"a batch of {len(encoded)} bytes; at most {MAX_BATCH_BYTES} allowed")
+        raise InvalidArgument(
+            f"the write is too large: a batch of {len(encoded)} bytes; at most {MAX_BATCH_BYTES} allowed"
+        )
     return encoded

@@ -1,7 +1,7 @@
-"""The receiving half of AppendEntries (Raft paper, figure 2), as a function over the journal.
+"""The receiver side of AppendEntries (Raft paper, figure 2), as a function over the journal.
 
-It differs from pysyncobj's in what matters: entries that match are never touched, only a conflict of terms truncates,
-nothing committed is ever truncated, and the digests of both logs must agree wherever their terms do.
+Unlike pysyncobj's implementation, it never touches matching entries, truncates only on a term conflict, never truncates
+committed entries, and requires the digests of both logs to match wherever their terms match.
 """
 
 from __future__ import annotations
@@ -16,17 +16,19 @@ from holdfast.proto.errors import Diverged
 
 @dataclass(frozen=True)
 class Verdict:
-    """accepted: the log now equals the leader's up to `index`. Otherwise `index` is where the leader should go on."""
+    """The result of an AppendEntries. If `accepted`, the log matches the leader's up to `index`; otherwise `index` is
+    the next index that the leader should try.
+    """
 
     accepted: bool
     index: int
 
 
 def accept(journal: Journal, commit: int, message: Append) -> Verdict:
-    """Judge an AppendEntries of the current term and take its new entries into the journal (not yet synced).
+    """Check an AppendEntries of the current term and append its new entries to the journal, without syncing.
 
-    Raises Diverged when the two histories differ where Raft says that they cannot; MalformedMessage, before anything
-    is changed, when the entries do not carry on the digest chain.
+    Raise Diverged if the logs violate the log matching property. Raise MalformedMessage, before any change, if the
+    entries do not continue the digest chain.
     """
     previous = journal.at(message.prev_index)
     if previous is None and message.prev_index > journal.last_index:
@@ -43,12 +45,12 @@ def accept(journal: Journal, commit: int, message: Append) -> Verdict:
             journal.truncate(new[0].index)
         for entry in new:
             journal.append(entry)
-    # Below the base everything is committed, and every leader has what is committed.
+    # Entries below the base are committed, and every leader has all committed entries.
     return Verdict(accepted=True, index=max(message.prev_index + len(message.entries), journal.base.index))
 
 
 def reaches(journal: Journal, at: Position) -> bool:
-    """Whether the log is the same as the log that a snapshot stands for, up to its position. Raises Diverged."""
+    """Return whether the log matches a snapshot's log up to the snapshot's position. Raises Diverged."""
     mine = journal.at(at.index)
     if mine is None or mine.term != at.term:
         return False
@@ -58,7 +60,7 @@ def reaches(journal: Journal, at: Position) -> bool:
 
 
 def _first_fresh(journal: Journal, commit: int, entries: tuple[Entry, ...]) -> int:
-    """How many of the entries the log has already. Raises Diverged when one conflicts with what is committed."""
+    """Return how many of the entries the log already has. Raise Diverged on a conflict with a committed entry."""
     for offset, entry in enumerate(entries):
         if entry.index < journal.base.index:
             continue
@@ -79,12 +81,12 @@ def _check_chain(journal: Journal, new: tuple[Entry, ...]) -> None:
     assert before is not None, "new entries follow what the log has"
     for entry in new:
         if not follows(before, entry):
-            raise MalformedMessage(f"entry {entry.index} does not carry on the log's digest")
+            raise MalformedMessage(f"entry {entry.index} does not continue the log's digest chain")
         before = entry
 
 
 def _conflict_hint(journal: Journal, commit: int, index: int, term: int) -> int:
-    """Where the run of entries of the conflicting term begins, so that a whole term is skipped in one step."""
+    """Return the first index of the conflicting term, so that the leader skips the whole term in one step."""
     if index <= commit:
         raise _diverged(index)
     while index > commit + 1:
@@ -98,11 +100,12 @@ def _conflict_hint(journal: Journal, commit: int, index: int, term: int) -> int:
 def _diverged(index: int) -> Diverged:
     if index <= 1:
         return Diverged(
-            "this node's log begins differently from the leader's: the nodes were configured with different "
-            "initial_members. If this node never took part: make them equal everywhere, empty its data folder and "
-            "start it again. Otherwise remove it from the cluster and join it under a new node id"
+            "this node's log begins differently from the leader's: the nodes were configured with different"
+            " initial_members. If this node never joined the cluster, set the same initial_members on all"
+            " nodes, empty this node's data directory and restart it. Otherwise remove it from the cluster"
+            " and join it under a new node id"
         )
     return Diverged(
-        f"this node's log differs from the leader's at index {index}, where both should be the same; "
-        "rebuild this node from its peers: remove it from the cluster, empty its data folder and join it again"
+        f"this node's log differs from the leader's at index {index}, where both must match; rebuild this node"
+        " from its peers: remove it from the cluster, empty its data directory and join it again"
     )

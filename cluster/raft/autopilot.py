@@ -1,9 +1,8 @@
-"""Autopilot: what the leader makes of its members' health (the names and meanings are Vault's).
+"""Autopilot: the leader's assessment of member health. The names and their meanings are Vault's.
 
-A pure machine, one for each term of leading: it is given the time and what is known of each member, and answers how the
-cluster is, which learner has been healthy long enough to vote, and which member has been dead long enough to go.
-Times are a monotonic clock's, and a new leader counts from its own beginning, so that no clock and no predecessor can
-make a member dead.
+This is pure logic, with one instance per leadership term. From the time and each member's progress, it computes the
+cluster's health, which learners to promote and which dead member to remove. Times are monotonic and count from the
+start of the term, so neither a clock jump nor a previous leader can cause a member to be considered dead.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ _Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
 
 
 class AutopilotConfig(msgspec.Struct, frozen=True, array_like=True):
-    """What autopilot may do. Durations in seconds.
+    """The autopilot configuration. Durations are in seconds.
 
-    cleanup_dead_servers: whether dead members are removed; `dead_server_last_contact_threshold_s`: after how long
-        without contact; `min_quorum`: how many voters must be left at least.
-    server_stabilization_time_s: how long a learner must have been healthy before it votes.
-    last_contact_threshold_s, max_trailing_logs: a member without contact for longer, or whose log is further behind,
-        is not healthy.
+    cleanup_dead_servers: whether dead members are removed.
+    dead_server_last_contact_threshold_s: time without contact after which a member is dead.
+    min_quorum: the minimum number of voters that must remain.
+    server_stabilization_time_s: how long a learner must be healthy before it is promoted.
+    last_contact_threshold_s, max_trailing_logs: a member that exceeds either limit is unhealthy.
     """
 
     cleanup_dead_servers: bool = False
@@ -43,33 +42,34 @@ class AutopilotConfig(msgspec.Struct, frozen=True, array_like=True):
 
 
 def checked(config: AutopilotConfig) -> AutopilotConfig:
-    """The configuration, if it can be. Raises InvalidArgument."""
+    """Validate the configuration and return it. Raises InvalidArgument."""
     try:
         msgspec.msgpack.decode(msgspec.msgpack.encode(config), type=AutopilotConfig)
     except MALFORMED:
-        raise InvalidArgument("a value of the configuration is out of range", field="configuration") from None
+        raise InvalidArgument("a value in the autopilot configuration is out of range", field="configuration") from None
     if config.dead_server_last_contact_threshold_s < DEAD_THRESHOLD_MIN_S:
         raise InvalidArgument(
-            "dead_server_last_contact_threshold is at least 1m", field="dead_server_last_contact_threshold"
+            "dead_server_last_contact_threshold must be at least 1m", field="dead_server_last_contact_threshold"
         )
     if config.cleanup_dead_servers and config.min_quorum < MIN_QUORUM_MIN:
         raise InvalidArgument(
-            f"min_quorum must be given, and at least {MIN_QUORUM_MIN}, when cleanup_dead_servers is on",
+            f"min_quorum must be set to at least {MIN_QUORUM_MIN} when cleanup_dead_servers is enabled",
             field="min_quorum",
         )
     for name in ("last_contact_threshold_s", "max_trailing_logs"):
         if not getattr(config, name) > 0:
             field = name.removesuffix("_s")
-            raise InvalidArgument(f"{field} must be above 0", field=field)
+            raise InvalidArgument(f"{field} must be greater than 0", field=field)
     return config
 
 
 @dataclass(frozen=True)
 class ServerView:
-    """What the leader knows of a member now.
+    """The leader's current view of a member.
 
-    contact_s: when it last sent something, by the leader's clock. last_index: known to be durable there.
-    lost: it misses entries that it had acknowledged, or needs a snapshot.
+    contact_s: time of the last contact, on the leader's clock.
+    last_index: the highest index known to be durable on the member.
+    lost: the member lacks entries that it acknowledged, or needs a snapshot.
     """
 
     voter: bool
@@ -80,7 +80,7 @@ class ServerView:
 
 
 class ServerState(msgspec.Struct, frozen=True, kw_only=True):
-    """A member as autopilot sees it. stable_s: for how long it has been as healthy as it is, in this leader's term."""
+    """A member's autopilot state. `stable_s` is the time since its health last changed in this leader's term."""
 
     node_id: str
     address: str
@@ -94,7 +94,7 @@ class ServerState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AutopilotState(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster as autopilot sees it. failure_tolerance: how many healthy voters could fail, and a quorum be left."""
+    """The cluster's autopilot state. `failure_tolerance` is how many healthy voters can fail without quorum loss."""
 
     healthy: bool
     failure_tolerance: int
@@ -104,12 +104,12 @@ class AutopilotState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def majority(voters: int) -> int:
-    """How many of the voters are a quorum."""
+    """Return the quorum size for a number of voters."""
     return voters // 2 + 1
 
 
 class Autopilot:
-    """The machine of the leader `self_id`, from `began_s` on."""
+    """The autopilot of the leader `self_id`, whose term started at `began_s`."""
 
     def __init__(self, self_id: str, began_s: float) -> None:
         self._self_id = self_id
@@ -117,14 +117,14 @@ class Autopilot:
         self._health: dict[str, tuple[bool, float]] = {}
 
     def observe(self, now_s: float, config: AutopilotConfig, views: Mapping[str, ServerView], last_index: int) -> None:
-        """Look at the members. last_index: the leader's."""
+        """Update each member's health. `last_index` is the leader's last log index."""
         for gone in self._health.keys() - views.keys():
             del self._health[gone]
         for node_id, view in views.items():
             healthy = node_id == self._self_id or (
                 not view.lost
                 and view.connected
-                and view.last_index > 0  # it has reported what it holds
+                and view.last_index > 0  # the member has reported its log position
                 and now_s - view.contact_s <= config.last_contact_threshold_s
                 and last_index - view.last_index <= config.max_trailing_logs
             )
@@ -132,26 +132,28 @@ class Autopilot:
                 self._health[node_id] = (healthy, now_s)
 
     def healthy(self, node_id: str) -> bool:
-        """Whether a member was healthy when it was looked at last."""
+        """Return whether a member was healthy at the last observation."""
         return self._health.get(node_id, (False, 0.0))[0]
 
     def stable_s(self, node_id: str, now_s: float) -> float:
-        """For how long a member has been as healthy as it is."""
+        """Return the seconds since a member's health last changed."""
         return max(0.0, now_s - self._health[node_id][1]) if node_id in self._health else 0.0
 
     def may_vote(self, node_id: str, now_s: float, config: AutopilotConfig) -> bool:
-        """Whether a learner has been healthy for long enough."""
+        """Return whether a learner has been healthy long enough to be promoted."""
         needed_s = config.server_stabilization_time_s
         return needed_s == 0 or (self.healthy(node_id) and self.stable_s(node_id, now_s) >= needed_s)
 
     def failure_tolerance(self, voters: Sequence[str]) -> int:
-        """How many more voters may fail."""
+        """Return how many more voters can fail without quorum loss."""
         return max(0, sum(map(self.healthy, voters)) - majority(len(voters)))
 
     def to_remove(self, now_s: float, config: AutopilotConfig, views: Mapping[str, ServerView]) -> str | None:
-        """The member to remove now, the longest dead first; None for nobody. Asked only by a leader that has just been
-        in contact with a majority. What is left keeps at least `min_quorum` voters, and among them a quorum that is
-        healthy."""
+        """Return the dead member to remove (the longest dead first), or None.
+
+        Call this only on a leader with recent quorum contact. The remaining members include at least `min_quorum`
+        voters and a healthy quorum.
+        """
         if not config.cleanup_dead_servers:
             return None
         dead = [

@@ -1,4 +1,4 @@
-"""Autopilot at work: feeds the machine (`autopilot.py`) with what the leader knows, and does what it answers."""
+"""Feeds the leader's view of its members to `autopilot.py` and carries out the resulting decisions."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from holdfast.cluster.raft.membership_changes import MemberChanges
 from holdfast.cluster.raft.timing import Timing
 
 PERIOD_S = 0.25
-"""How often the members' health is looked at."""
+"""Interval between health checks of the members."""
 
 
 class AutopilotDriver:
-    """For the node `self_id`, while it leads. clock: monotonic seconds."""
+    """Runs autopilot while the node `self_id` is the leader. `clock` returns monotonic seconds."""
 
     def __init__(
         self, self_id: str, journal: Journal, changes: MemberChanges, timing: Timing, clock: Callable[[], float]
@@ -34,13 +34,13 @@ class AutopilotDriver:
         return self._journal.configurations.current.autopilot or self._default
 
     def look(self, leadership: Leadership, now_s: float) -> dict[str, ServerView]:
-        """Have the machine know the members' health of this moment."""
+        """Update autopilot with the members' current progress, and return the views that it was given."""
         views = self._views(leadership, now_s)
         leadership.autopilot.observe(now_s, self.config, views, self._journal.last_index)
         return views
 
     def step(self, leadership: Leadership, now_s: float) -> None:
-        """Promote a learner that may vote; now and then look at the members' health and remove one that is dead."""
+        """Promote an eligible learner; periodically check the members' health and remove a dead member."""
         config, pilot = self.config, leadership.autopilot
         if now_s >= self._due_s:
             self._due_s = now_s + PERIOD_S
@@ -54,7 +54,7 @@ class AutopilotDriver:
         )
 
     def _may_remove(self, leadership: Leadership, now_s: float) -> bool:
-        """Whether this node is a leader beyond doubt: it votes, and has just been in contact with a majority."""
+        """Return whether this leader is a voter, has recent quorum contact and is not transferring leadership."""
         in_contact = now_s - leadership.quorum_contact_s(now_s) <= self._timing.election_min_s
         return in_contact and not leadership.transferring and self._self_id in self._journal.configurations.voters
 
@@ -72,7 +72,7 @@ class AutopilotDriver:
         return views
 
     def state(self, leadership: Leadership) -> AutopilotState:
-        """The cluster as it is now."""
+        """Return the cluster's current autopilot state."""
         now_s, pilot = self._clock(), leadership.autopilot
         views = self.look(leadership, now_s)
         members = self._journal.configurations.current.members

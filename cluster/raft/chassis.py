@@ -1,9 +1,8 @@
-"""pysyncobj 0.3.17 as a chassis: the one place that knows its insides.
+"""The adapter for pysyncobj 0.3.17, and the only module that depends on its internals.
 
-It keeps a Raft node's state (role, term, vote, leader, log, commit index, members), its transitions and its wiring to
-transport, journal and tick. Everything that decides is overridden in its subclasses, by name: a name-mangled private of
-`SyncObj` can be overridden because the base looks it up on `self`. That holds for this exact source only, so its digest
-is checked first.
+pysyncobj holds a Raft node's state (role, term, vote, leader, log, commit index, members), performs the transitions,
+and connects transport, journal and tick. The subclass `Raft` overrides all decision logic by name: `SyncObj` looks its
+name-mangled private methods up on `self`. That works only for this exact source, so its digest is verified first.
 """
 
 from __future__ import annotations
@@ -26,33 +25,33 @@ from holdfast.cluster.raft.transport import LinksTransport
 from holdfast.proto.errors import Fatal
 
 SOURCE_SHA256 = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
-"""Of pysyncobj 0.3.17's syncobj.py."""
+"""SHA-256 of syncobj.py in pysyncobj 0.3.17."""
 
 _NEVER = 2**62
 _ROLES = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
-"""By pysyncobj's number."""
+"""Indexed by pysyncobj's state number."""
 
 T = TypeVar("T")
 
 
 class ChassisMismatch(Fatal):
-    """The installed pysyncobj is not the one this module was built on. Install the locked requirements."""
+    """The installed pysyncobj is not the version this module was written for. Install the locked requirements."""
 
     reason = "CHASSIS_MISMATCH"
 
 
 def check_source() -> None:
-    """Raise ChassisMismatch unless the installed syncobj.py is, byte for byte, the one whose parts are overridden."""
+    """Raise ChassisMismatch unless the installed syncobj.py has the expected digest."""
     found = hashlib.sha256(Path(pysyncobj.syncobj.__file__).read_bytes()).hexdigest()
     if found != SOURCE_SHA256:
         raise ChassisMismatch(
-            "the installed pysyncobj is not the 0.3.17 that this build was made and tested with "
-            f"(sha256 of syncobj.py is {found}); install requirements/run.txt with --require-hashes"
+            "the installed pysyncobj is not the 0.3.17 that this build was tested with (sha256 of syncobj.py"
+            f" is {found}); install requirements/run.txt with --require-hashes"
         )
 
 
 class Private(property, Generic[T]):
-    """Typed access to a private attribute of SyncObj. Read many times a message, so no Python runs in between."""
+    """Typed access to a private attribute of SyncObj. Reads are frequent, so the getter runs no Python code."""
 
     def __init__(self, name: str) -> None:
         mangled = f"_SyncObj__{name}"
@@ -69,9 +68,9 @@ class Private(property, Generic[T]):
 
 
 def configuration(timing: Timing, on_role: Callable[[], None]) -> SyncObjConf:
-    """A configuration with which pysyncobj opens no socket, no pipe, no file and no thread, and compacts nothing.
+    """Return a configuration with which pysyncobj opens no socket, pipe, file or thread, and never compacts the log.
 
-    `appendEntriesUseBatch` is what keeps it from opening a pipe; the code that reads it otherwise is overridden.
+    `appendEntriesUseBatch` prevents the pipe; all other code that reads this setting is overridden.
     """
     return SyncObjConf(  # type: ignore[no-untyped-call]
         autoTick=False,
@@ -94,7 +93,7 @@ def configuration(timing: Timing, on_role: Callable[[], None]) -> SyncObjConf:
 
 
 class Chassis(SyncObj):
-    """A SyncObj with our journal and transport in it and its unsafe doors shut. Raises ChassisMismatch."""
+    """A SyncObj that uses our journal and transport, with its unsafe features disabled. Raises ChassisMismatch."""
 
     leader_node: Private[Node | None] = Private("raftLeader")
     log: Private[Journal] = Private("raftLog")
@@ -111,7 +110,7 @@ class Chassis(SyncObj):
         check_source()
         self._built = False
         self.turns = 0
-        """Rises whenever role, term, leader or readiness may have changed."""
+        """Incremented whenever the role, term, leader or readiness may have changed."""
         self._leader_id = ""
         self._links_transport = transport
         super().__init__(  # type: ignore[no-untyped-call]
@@ -128,12 +127,11 @@ class Chassis(SyncObj):
         self.commit = self.applied = journal.getRaftCommitIndex()
 
     def __dir__(self) -> list[str]:
-        """Nothing while SyncObj constructs itself: it looks through its attributes for replicated methods, and there
-        are none."""
+        """Return no attributes during construction, when SyncObj scans for replicated methods; there are none."""
         return list(super().__dir__()) if self._built else []
 
     def _on_role(self) -> None:
-        """The role changed (pysyncobj's own state callback)."""
+        """Handle pysyncobj's state change callback."""
 
     @property
     def role(self) -> Role:
@@ -141,22 +139,22 @@ class Chassis(SyncObj):
         return _ROLES[self._role_number]
 
     def transition(self, name: str, *arguments: Any) -> None:
-        """Call a private method of SyncObj: its own, or what overrides it."""
+        """Call a private method of SyncObj, or its override."""
         getattr(self, f"_SyncObj__{name}")(*arguments)
 
     def set_role(self, role: Role) -> None:
-        """Change the role, by pysyncobj's own transition."""
+        """Change the role through pysyncobj's transition."""
         self.turns += 1
         self.transition("setState", _ROLES.index(role))
 
     def set_term(self, term: int, vote: str | None) -> None:
-        """Adopt a term and a vote, by pysyncobj's own transition; durable after the journal's next sync."""
+        """Set the term and vote through pysyncobj's transition. They are durable after the journal's next sync."""
         self.turns += 1
         self.transition("setCurrentTerm", term, vote)
 
     @property
     def leader_id(self) -> str:
-        """The leader of the current term, as far as it is known; empty otherwise."""
+        """The leader of the current term, or empty if it is unknown."""
         return self._leader_id
 
     @leader_id.setter

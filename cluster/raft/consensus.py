@@ -1,7 +1,7 @@
-"""The seam between the keyed side and the keyless side (law 2): bytes only, narrow and asynchronous.
+"""The interface between the code that holds keys and the consensus module, which holds none (law 2).
 
-Everything above consensus sees this protocol, so that the consensus module can later run in a process of its own,
-and so that the chassis below it can be exchanged.
+It is narrow and asynchronous and carries only bytes. All code above consensus uses this protocol, so the consensus
+module could run in a separate process and its Raft library could be replaced.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import msgspec
 from holdfast.storage.batch import Batch, Record
 
 LARGE_RECORD_BYTES = 64 * 1024
-"""Reading, decrypting and sending a hundred records of so much takes the event loop some hundredths of a second."""
+"""Reading, decrypting and sending 100 records of this size blocks the event loop for tens of milliseconds."""
 
 
 class Role(enum.Enum):
@@ -27,20 +27,21 @@ class Role(enum.Enum):
 
 
 class Applied(msgspec.Struct, frozen=True):
-    """The batch took effect on a quorum at `revision`: the log index, or that much more by which this cluster's
-    revisions are ahead of its log, because its records came from another one."""
+    """The batch was committed and applied at `revision`: its log index, plus the revision offset of a cluster whose
+    records were replicated from another cluster.
+    """
 
     revision: int
 
 
 class Conflicted(msgspec.Struct, frozen=True):
-    """A precondition did not hold; nothing changed. `key` is the first one that failed."""
+    """A precondition failed and nothing changed. `key` is the key of the first failed precondition."""
 
     key: bytes
 
 
 class Duplicate(msgspec.Struct, frozen=True):
-    """The request id had been applied before; nothing changed. `response` is what was recorded then."""
+    """The request id was already applied and nothing changed. `response` is the recorded response."""
 
     response: bytes
 
@@ -58,7 +59,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeerProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """What the leader knows of a member (on a follower: only what it knows itself)."""
+    """A member's replication progress. A follower knows only its own progress."""
 
     member: Member
     leader: bool
@@ -69,18 +70,19 @@ class PeerProgress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A snapshot of the consensus module's state. `leader_id` is empty when no leader is known.
+    """The status of the consensus module. `leader_id` is empty when no leader is known.
 
-    ready: the node leads and the no-op of its term has been applied, so that its local state holds every committed
-    write and it may evaluate requests.
-    quorum_contact_age_s: seconds since this node knew itself to be in contact with a quorum.
-    cluster_time_ms: milliseconds of leadership this cluster has seen; never jumps, whatever wall clocks do.
-    membership_index: the log index of the membership in force; 0 for the one the cluster was founded with.
-    digest, state_digest: of the log and the state up to `applied_index`, in hexadecimal: equal on all replicas there.
-    restored_index: the revision at which the state was replaced last; 0 when it never was. Older records have this one.
-    revision: how far revisions have come at `applied_index`.
-    state_compared_index: the latest at which the state was found to be what a majority has. state_scrubbed_index: of
-        the state whose records were all read again last. state_differing: whose state differed from this leader's.
+    ready: the node is the leader and has applied its term's no-op, so its state holds every committed write and it may
+        evaluate requests.
+    quorum_contact_age_s: seconds since this node's last confirmed contact with a quorum.
+    cluster_time_ms: the total time for which the cluster has had a leader; independent of wall clocks.
+    membership_index: the log index of the current configuration; 0 for the initial one.
+    digest, state_digest: hexadecimal digests of the log and the state at `applied_index`; equal on all replicas.
+    restored_index: the revision of the last restore, or 0. Older records report this revision.
+    revision: the revision at `applied_index`.
+    state_compared_index: the latest index at which the state matched a majority's.
+    state_scrubbed_index: the index of the state that the last complete scrub verified.
+    state_differing: the members whose state differed from this leader's.
     """
 
     node_id: str
@@ -105,7 +107,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 SCAN_BYTES_MAX = 1024 * 1024
-"""After how many bytes of values a page of a scan ends."""
+"""A page of a scan ends after this many bytes of values."""
 
 Listener = Callable[[int, Sequence[bytes]], None]
 """Called after an apply with the highest revision applied and the keys that changed. Must not block."""
@@ -118,123 +120,137 @@ class Consensus(Protocol):
     """A replicated state machine over opaque batches. All methods are called from the event-loop thread."""
 
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
-        """Commit and apply a batch; returns when it is durable on a quorum and applied here.
+        """Commit a batch, and return once it is durable on a quorum and applied locally.
 
-        settled_at: what `settled` gave for records that the batch depends on without a precondition. It conflicts when
-        anything was proposed or applied since.
+        settled_at: the result of `settled` for records that the batch depends on without a precondition. The batch
+            conflicts if anything was proposed or applied since.
 
-        Raises NotLeader (nothing was appended), Overloaded (the queue is full, or the batch was still in it after
+        Raises NotLeader (nothing was appended), Overloaded (the queue is full, or the batch was still queued after
         `timeout_s`; nothing was appended), InvalidArgument (over MAX_BATCH_BYTES) or OutcomeUnknown (leadership was
         lost or `timeout_s` passed after the append).
         """
         ...
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
-        """Whether a batch that is proposed now will find the records under these keys as they are applied here, and so
-        needs no preconditions on them: nothing that is proposed and not yet applied writes one of them. Names the
-        moment, for `propose`; None when it is not so, and on every node but a leader that is ready."""
+        """Return a token for `propose` if no pending proposal writes any of the keys, otherwise None.
+
+        A batch that is proposed immediately then sees these records as they are applied now, and needs no preconditions
+        on them. Only a ready leader returns a token.
+        """
         ...
 
     def current(self) -> bool:
-        """Whether the local state holds every write acknowledged before this call, so that a read need not wait for
-        `read_barrier`. Costs next to nothing and changes nothing. True only on a leader, while its lease holds."""
+        """Return whether the local state holds every write acknowledged before this call, so that a read can skip
+        `read_barrier`. Cheap and free of side effects. True only on a leader with a valid lease.
+        """
         ...
 
     def leader_id(self) -> str:
-        """Who leads, as far as this node knows: itself when it does, empty when nobody is known. For requests:
-        the whole status costs a hundred times as much."""
+        """Return the id of the known leader, or an empty string. About 100 times cheaper than `status`."""
         ...
 
     def leads(self) -> bool:
-        """Whether this node leads. Costs next to nothing, as `leader_id`."""
+        """Return whether this node is the leader. As cheap as `leader_id`."""
         ...
 
     def reign(self) -> int:
-        """The term in which this node leads and is ready (see ConsensusStatus); 0 while it does not. Costs next to
-        nothing, as `leader_id`."""
+        """Return the current term if this node is a ready leader, otherwise 0. As cheap as `leader_id`."""
         ...
 
     def contact(self) -> tuple[float, bool]:
-        """`quorum_contact_age_s` of the status, and whether this node is the only voter. Costs little."""
+        """Return `quorum_contact_age_s` and whether this node is the only voter. Cheaper than `status`."""
         ...
 
     def is_member(self) -> bool:
-        """Whether the latest membership that this node knows names it. Costs next to nothing, as `leader_id`."""
+        """Return whether this node is in the latest configuration that it knows. As cheap as `leader_id`."""
         ...
 
     def overdue(self) -> bool:
-        """Whether consensus has waited for the event loop past its time, as a heartbeat does behind many requests. Who
-        can wait lets it go first: a leader that cannot send loses leadership."""
+        """Return whether a consensus timer is late because the event loop is busy.
+
+        Work that can wait should then yield: a leader that cannot send heartbeats loses leadership.
+        """
         ...
 
     async def read_barrier(self, *, timeout_s: float) -> int:
         """Wait until the local state holds every write acknowledged before this call (ReadIndex, Raft thesis 6.4).
 
-        Works on every node; a follower asks the leader. Returns the revision that was applied. Raises NoLeader when
-        that cannot be shown in time.
+        Works on every node; a follower queries the leader. Return the applied revision. Raise NoLeader on timeout.
         """
         ...
 
     async def get(self, key: bytes) -> Record | None:
-        """The record under a key in the local, applied state. Others have a turn of the loop after a large one."""
+        """Return a record from the local applied state. Yields to the event loop after reading a large record."""
         ...
 
     async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """The values of the records under several keys, for less than `get` takes for each."""
+        """Return the values of several records. Cheaper than one `get` for each."""
         ...
 
     async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
-        """Up to `limit` encrypted segments directly below `prefix` that sort after the segment `after` (b"" for the
-        first), in key order: (segment, has a record itself, has keys below it). Reads O(limit) keys, whatever the size
-        of the subtrees (see `storage.keys` for the form of keys)."""
+        """List up to `limit` encrypted segments directly below `prefix`, in key order, after the segment `after`.
+
+        Pass b"" to start. Each item is (segment, has a record, has children). Reads O(limit) keys regardless of the
+        size of the subtrees. `storage.keys` describes the key format.
+        """
         ...
 
     async def scan(self, after: bytes, limit: int) -> list[tuple[bytes, Record]]:
-        """Up to `limit` records of the local, applied state whose physical keys sort after `after` (b"" for the first),
-        in key order; fewer once their values pass SCAN_BYTES_MAX together, and none only at the end."""
+        """Return up to `limit` records of the local applied state, in key order, after the physical key `after`.
+
+        Pass b"" to start. A page ends early once its values exceed SCAN_BYTES_MAX, and is empty only at the end.
+        """
         ...
 
     async def duplicate_of(self, request_key: bytes) -> bytes | None:
-        """The recorded response of a request id, if it was applied and is still remembered."""
+        """Return the recorded response of an applied request id, unless its record has expired."""
         ...
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """Register a listener for applied changes; returns its unsubscriber."""
+        """Register a listener for applied changes, and return a function that unregisters it."""
         ...
 
     def on_role_change(self, listener: RoleListener) -> Callable[[], None]:
-        """Register a listener for role changes; returns its unsubscriber."""
+        """Register a listener for role changes, and return a function that unregisters it."""
         ...
 
     def status(self) -> ConsensusStatus:
-        """The current state."""
+        """Return the current status."""
         ...
 
     def set_eligible(self, *, eligible: bool) -> None:
-        """Say whether this node can serve as the active node (is unsealed). An ineligible leader hands leadership to an
-        eligible member that has caught up, as soon as there is one; it keeps it while there is none."""
+        """Set whether this node can be the active node, that is, whether it is unsealed.
+
+        An ineligible leader transfers leadership as soon as an eligible member has caught up.
+        """
         ...
 
     def set_low_on_room(self, *, low: bool) -> None:
-        """Say whether this node's disk is below its reserve. The leader learns it with the next heartbeat."""
+        """Set whether this node's free disk space is below its reserve. Reported in the next heartbeat response."""
         ...
 
     def low_on_room(self) -> frozenset[str]:
-        """On the leader: which members it is in contact with say that they are low; this node is not among them."""
+        """Return the connected followers that report low disk space. Empty unless this node is the leader."""
         ...
 
     async def transfer_leadership(self, target: str = "", *, timeout_s: float) -> str:
-        """Hand leadership to `target` (empty: the best eligible member). Returns the new leader's id. Raises NotLeader,
-        FailedPrecondition (no such member, or none has caught up), Unavailable (it did not happen in time, and will
-        not) or OutcomeUnknown (it may still happen)."""
+        """Transfer leadership to `target` (empty: the best eligible member), and return the new leader's id.
+
+        Raises NotLeader, FailedPrecondition (no such member, or no member has caught up), Unavailable (the transfer
+        timed out and will not happen) or OutcomeUnknown (it may still happen).
+        """
         ...
 
     async def add_member(self, member: Member, *, timeout_s: float) -> int:
-        """Add a member, one change at a time. Returns the index of the change. Raises NotLeader, Conflict (another
-        change is under way), AlreadyExists or OutcomeUnknown."""
+        """Add a member, and return the log index of the change.
+
+        Raises NotLeader, Conflict (another change is in progress), AlreadyExists or OutcomeUnknown.
+        """
         ...
 
     async def remove_member(self, node_id: str, *, force: bool = False, timeout_s: float) -> int:
-        """Remove a member. Raises as `add_member`, NotFound, and FailedPrecondition when the voters that are left have
-        no healthy majority. force: a majority that is in contact will do, although it must catch up first."""
+        """Remove a member. With `force`, a reachable majority of the remaining voters suffices even if it lags.
+
+        Raises the errors of `add_member`, NotFound, or FailedPrecondition if no healthy majority would remain.
+        """
         ...

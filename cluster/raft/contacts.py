@@ -1,8 +1,8 @@
-"""Whom a node dials and listens to: the members that its log names, and those that other nodes named.
+"""The peers that a node dials and accepts messages from: the members in its log, and those reported by other nodes.
 
-A node that joins, or that missed a change, has a log that does not name everybody. A leader's probes and rejected
-pre-votes name members (*sent*); a candidate that the log does not name is dialled so that it can be answered
-(*callers*). Both are forgotten as soon as the log, or a leader, makes them needless.
+The log of a node that is joining, or that missed a membership change, does not list every member. A leader's probes and
+pre-vote rejections report members (*sent*). A candidate that the log does not list is dialled so that it can receive a
+response (*callers*). Both sets are dropped as soon as the log or a leader makes them unnecessary.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from holdfast.cluster.raft.membership import MEMBERS_MAX, ConfigurationHistory
 class Contacts:
     """The contacts of the node `self_id`.
 
-    commit: the commit index. on_change: `refresh` is due, for something was learnt or forgotten.
+    commit: returns the commit index.
+    on_change: called when the contacts changed and `refresh` must be called.
     """
 
     def __init__(
@@ -34,23 +35,23 @@ class Contacts:
         self._callers: dict[str, str] = {}
         self._familiar: set[str] = set()
         self.addresses: Mapping[str, str] = {}
-        """Whom to dial, and where."""
+        """The addresses to dial, by node id."""
         self.guests: Collection[str] = ()
-        """Those of them who are no members as far as the own log knows."""
+        """The nodes in `addresses` that the local log does not list as members."""
 
     def members(self) -> set[str]:
-        """The members in effect; while a change is not committed, also those it removes, so that they learn of it."""
+        """Return the current members, and those that an uncommitted change removes, so that they learn of it."""
         ids = set(self._configurations.peers)
         if self._configurations.index > self._commit():
             ids.update(member.node_id for member in self._configurations.previous.members)
         return ids
 
     def is_familiar(self, node_id: str) -> bool:
-        """Whether the log or a leader names this node."""
+        """Return whether the local log or a leader lists the node."""
         return node_id in self._familiar
 
     def refresh(self) -> None:
-        """Work out anew whom to dial."""
+        """Recompute the addresses to dial."""
         configurations = self._configurations
         named = {m.node_id: m.cluster_address for m in configurations.previous.members}
         if configurations.index <= self._commit():
@@ -58,7 +59,7 @@ class Contacts:
         named.update((m.node_id, m.cluster_address) for m in configurations.current.members)
         if self._sent.items() <= named.items():
             self._sent = {}
-        known = named | self._sent  # what was reported comes from logs that are newer than this one
+        known = named | self._sent  # reported addresses come from newer logs
         self._familiar = set(known)
         addresses = self._callers | known
         addresses.pop(self._self_id, None)
@@ -66,8 +67,7 @@ class Contacts:
         self.guests = addresses.keys() - named.keys()
 
     def meet(self, contacts: dict[str, str]) -> None:
-        """Dial the members that this node's own log does not name yet, or names at another address (it is joining, or
-        far behind)."""
+        """Add reported members that the local log does not list yet, or lists at another address."""
         known = dict(self._configurations.current.contacts) | self._sent
         if not contacts.items() <= known.items():
             together = self._sent | contacts
@@ -75,21 +75,20 @@ class Contacts:
             self._on_change()
 
     def forget_sent(self) -> None:
-        """This node's own log names the leader and is as new, so it says who else there is."""
+        """Drop the reported members, once the local log is up to date and lists the leader."""
         if self._sent:
             self._sent = {}
             self._on_change()
 
     def call_back(self, node_id: str, address: str) -> None:
-        """A candidate asks that this node's log does not name: dial it, so that it can be answered. Forgotten when a
-        leader is in contact."""
+        """Dial a candidate that the local log does not list, to respond to it, until a leader makes contact."""
         room = node_id in self._callers or len(self._callers) < MEMBERS_MAX
         if node_id not in self._familiar and address and self._callers.get(node_id) != address and room:
             self._callers[node_id] = address
             self._on_change()
 
     def forget_callers(self) -> None:
-        """A leader has sent something."""
+        """Drop the unlisted candidates, once a leader has made contact."""
         if self._callers:
             self._callers = {}
             self._on_change()

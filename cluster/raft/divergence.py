@@ -1,13 +1,12 @@
-"""The divergence alarm: replicas compare digests of their states, and the odd one out stops itself.
+"""Divergence detection: replicas compare state digests, and a replica that differs from the majority stops.
 
-Now and then the leader takes a *sample*: the digest of its own state at the index that it has applied. Its heartbeats
-bring it, and each member reports its own digest at that index as soon as it has applied as much. What a majority of the
-voters has, the leader included, is *agreed*, and the heartbeats bring that too. Whoever finds that its own digest at an
-agreed index is another one stops: a member, or the leader itself. So a leader whose state is wrong can stop nobody, for
-it finds no majority for what it has.
+The leader periodically takes a *sample*: its state digest at its applied index. Heartbeats carry the sample, and each
+member reports its own digest at that index once it has applied that far. The digest of a majority of the voters, leader
+included, is *agreed*, and heartbeats carry it too. Any node, including the leader, stops if its digest at an agreed
+index differs. A leader with a corrupt state finds no majority for it, so it cannot stop other nodes.
 
-Where digests differ and no majority says which is right (the third voter is away), nothing is decided here. Both sides
-read their records again at once (`scrub.py`), which shows whose disk or memory it was.
+If digests differ and there is no majority (the third voter is unreachable), nothing is decided here. Both nodes
+immediately scrub their records (`scrub.py`), which shows whose disk or memory is at fault.
 """
 
 from __future__ import annotations
@@ -22,11 +21,11 @@ from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Count, Digest
 from holdfast.proto.errors import Diverged
 
 SAMPLES_KEPT = 8
-"""How many samples a member may be late to report on."""
+"""How many samples a member's report may lag behind."""
 
 
 class StateMark(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The digest of the state after the entry at `index`; no mark with index 0."""
+    """The state digest after the entry at `index`. Index 0 means that there is no digest."""
 
     index: Count = 0
     digest: Digest = ORIGIN_DIGEST
@@ -34,31 +33,31 @@ class StateMark(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 @dataclass
 class _Sample:
-    """One index: the digests there, by node."""
+    """The digests at one index, by node id."""
 
     index: int
     digests: dict[str, bytes] = field(default_factory=dict)
 
     def majority(self, voters: Sequence[str]) -> bytes | None:
-        """The digest that a majority of the voters has."""
+        """Return the digest that a majority of the voters reported, if any."""
         known = [self.digests[voter] for voter in voters if voter in self.digests]
         needed = len(voters) // 2 + 1
         return next((digest for digest in set(known) if known.count(digest) >= needed), None)
 
 
 class Comparison:
-    """The leader's side, for one term."""
+    """The leader's side of the state comparison, for one term."""
 
     def __init__(self, self_id: str) -> None:
         self._self_id = self_id
         self._samples: dict[int, _Sample] = {}
         self.sample = StateMark()
-        """The latest of the leader's own state."""
+        """The latest sample of the leader's state."""
         self.agreed = StateMark()
-        """The latest that a majority has."""
+        """The latest sample on which a majority agrees."""
 
     def take(self, mark: StateMark, voters: Sequence[str]) -> None:
-        """The leader's own state, as it is now. Raises Diverged as `reported`."""
+        """Record a sample of the leader's state. Raises Diverged like `reported`."""
         if mark.index > self.sample.index:
             self.sample = mark
             self._samples[mark.index] = _Sample(mark.index, {self._self_id: mark.digest})
@@ -67,8 +66,10 @@ class Comparison:
         self._judge(voters)
 
     def reported(self, node_id: str, mark: StateMark, voters: Sequence[str]) -> bool:
-        """A member's state. Returns whether it differs from the leader's. Raises Diverged when a majority has another
-        state than the leader."""
+        """Record a member's digest, and return whether it differs from the leader's.
+
+        Raise Diverged if a majority disagrees with the leader.
+        """
         sample = self._samples.get(mark.index)
         if sample is None:
             return False
@@ -86,7 +87,7 @@ class Comparison:
                     self.agreed = StateMark(sample.index, digest)
 
     def differing(self, members: Sequence[str]) -> list[str]:
-        """The members whose last report differs from the leader's state."""
+        """Return the members whose last report differs from the leader's state."""
         last: dict[str, bool] = {}
         for sample in self._samples.values():
             last.update((name, digest != sample.digests[self._self_id]) for name, digest in sample.digests.items())
@@ -94,27 +95,27 @@ class Comparison:
 
 
 class Reporting:
-    """A follower's side."""
+    """A follower's side of the state comparison."""
 
     def __init__(self) -> None:
         self._wanted: deque[int] = deque(maxlen=SAMPLES_KEPT)
         self._agreed = StateMark()
         self.compared_index = 0
-        """The latest index at which this node was found to have what a majority has."""
+        """The latest index at which this node's state matched a majority's."""
 
     def received(self, sample: StateMark, agreed: StateMark) -> None:
-        """A leader's heartbeat brings these."""
+        """Record the sample and the agreed digest from a heartbeat."""
         if sample.index and sample.index not in self._wanted:
             self._wanted.append(sample.index)
         if agreed.index > self._agreed.index:
             self._agreed = agreed
 
     def due(self, applied: int) -> int:
-        """The latest index to report on; 0 for none."""
+        """Return the latest sampled index that can be reported, or 0."""
         return max((index for index in self._wanted if index <= applied), default=0)
 
     def compare(self, own: StateMark) -> None:
-        """Compare with the agreed state if it is of this index. Raises Diverged."""
+        """Compare the local digest with the agreed digest if their indexes match. Raises Diverged."""
         if own.index == self._agreed.index:
             check(self._agreed, own.digest)
             self.compared_index = max(self.compared_index, own.index)
@@ -126,16 +127,16 @@ class Reporting:
 
 
 REPLACE = (
-    "Leave this node down and look at its disk and memory; then replace its data: remove it with "
-    "`holdfast operator raft remove-peer` and join the machine under a new node id with an empty data folder"
+    "Leave this node down and check its disk and memory. Then remove it with `holdfast operator raft"
+    " remove-peer` and join the machine under a new node id with an empty data directory"
 )
-"""What to do with a replica whose records are wrong."""
+"""Advice for the operator of a replica with corrupt records."""
 
 
 def check(agreed: StateMark, own: bytes) -> None:
-    """Raises Diverged when a node's own digest is not the agreed one."""
+    """Raise Diverged if the local digest differs from the agreed digest."""
     if own != agreed.digest:
         raise Diverged(
-            f"this node's state at index {agreed.index} is not what a majority of the voters has there: its records "
-            "were altered, or were not applied as elsewhere. The others go on. " + REPLACE
+            f"this node's state at index {agreed.index} differs from that of a majority of the voters: its"
+            " records were altered or applied differently. The other nodes keep running. " + REPLACE
         )

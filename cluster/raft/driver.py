@@ -1,8 +1,8 @@
-"""The asyncio driver of a node's consensus machine: ticks, the sync worker, futures for whoever waits.
+"""The asyncio driver of the `Raft` class: ticks, the sync worker and futures for callers.
 
-Ticks are coalesced: whatever happens in one turn of the loop is followed by one tick at most, and a timer sees to the
-rest, when the machine says that it is due. Syncs run one after another in one worker thread. The first Fatal ends
-everything: all waiters get the error, the timer stops, and `on_fatal` is called once.
+Ticks are coalesced: one event loop iteration triggers at most one tick, and a timer triggers a tick at `Raft.due_s`.
+Syncs run sequentially in one worker thread. After the first Fatal, all waiters receive the error, the timer stops, and
+`on_fatal` is called once.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from holdfast.storage.store import Store
 
 
 def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
-    """The state of the consensus module as of now (seconds of the machine's clock)."""
+    """Return the consensus status at `now_s`, in seconds on the machine's clock."""
     applied = machine.machine.applied
     comparison = None if machine.leadership is None else machine.leadership.comparison
     return ConsensusStatus(
@@ -88,27 +88,27 @@ def _peer(machine: Raft, member: Member, now_s: float) -> PeerProgress:
     )
 
 
-# The thread in which a node's blocking jobs run: syncs of the log above all, one after another.
-
-
 class Worker:
-    """Runs jobs in the order in which they come, and reports on the loop how each ended. A hundred syncs a second pass
-    through here on every node, which is why it is no executor with its futures."""
+    """The thread that runs a node's blocking jobs in order, mainly log syncs, and reports each result on the event
+    loop.
+
+    It handles about 100 syncs per second on every node, so it avoids the overhead of an executor and futures.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._jobs: SimpleQueue[tuple[Job, OnJobDone] | None] = SimpleQueue()
         self._ended = asyncio.Event()
-        # A daemon: a disk that hangs must not keep the process from ending.
+        # A daemon thread, so that a hung disk cannot prevent the process from exiting.
         self._thread = threading.Thread(target=self._work, name="raft-sync", daemon=True)
         self._thread.start()
 
     def run(self, job: Job, on_done: OnJobDone) -> None:
-        """Run a job after all that were given before."""
+        """Queue a job behind all earlier jobs."""
         self._jobs.put((job, on_done))
 
     async def end(self, timeout_s: float) -> bool:
-        """End when everything that was given is done. False when that takes longer; it goes on then."""
+        """Stop after the queued jobs finish. Return False on timeout; the thread then keeps running."""
         self._jobs.put(None)
         try:
             async with asyncio.timeout(timeout_s):
@@ -118,8 +118,8 @@ class Worker:
         return True
 
     def _work(self) -> None:
-        while (given := self._jobs.get()) is not None:
-            job, on_done = given
+        while (item := self._jobs.get()) is not None:
+            job, on_done = item
             error: BaseException | None = None
             try:
                 job()
@@ -132,24 +132,25 @@ class Worker:
         try:
             self._loop.call_soon_threadsafe(callback)
         except RuntimeError:
-            return  # the loop is closed: nobody waits any more
+            return  # the loop is closed, so there are no waiters
 
 
 _EARLY_S = 0.002
-"""By how much a timer of uvloop may go off too early, in seconds: it counts whole milliseconds. A tick that comes too
-early does nothing, and needs another one."""
+"""How early a uvloop timer can fire, in seconds: uvloop counts whole milliseconds. An early tick does nothing and has
+to be repeated.
+"""
 
 T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 
 
 class RaftDriver:
-    """Runs the consensus machine of one member.
+    """Runs the `Raft` instance of one member.
 
-    initial_members: of a new cluster, the same on every node. A node that is not among them (or is given none) starts
-        outside the cluster and waits to be contacted. Not looked at when the journal holds a log.
-    on_left_behind: called with the lineage of a recovery in which this node was given up, before the node ends; must
-    see to it that it is never started again with this data.
+    initial_members: the members of a new cluster, identical on every node. A node that is not listed starts outside the
+        cluster and waits to be contacted. Ignored if the journal already holds a log.
+    on_left_behind: called, before the node stops, with the lineage of a recovery that excluded this node. It must
+        ensure that the node never starts with this data again.
     """
 
     def __init__(
@@ -188,18 +189,19 @@ class RaftDriver:
         self._role_listeners: list[RoleListener] = []
         self._replaced_listeners: list[Callable[[bool], None]] = []
         self.on_content_wanted: Callable[[bytes], None] = lambda _sha256: None
-        """Called with the SHA-256 of the snapshot file that this node needs to go on: it has come to the entry of a
-        restore. Set before `start`; answered by `prepare_content`."""
+        """Called with the SHA-256 of the snapshot file that this node needs to apply a RESTORE entry. Set it before
+        `start`, and supply the content with `prepare_content`.
+        """
         self._announced: tuple[Role, int, str, bool] | None = None
         self._turns = -1
         self._machine: Raft | None = None
         self._transfers: set[asyncio.Future[str]] = set()
         self._alarms = Alarms()
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> None:
-        """Read what is stored and take part. Raises Fatal (Corruption, ChassisMismatch) when that is impossible."""
+        """Load the stored log and state and start participating. Raises Fatal (Corruption, ChassisMismatch)."""
         self._loop = asyncio.get_running_loop()
         self._worker = Worker(self._loop)
         transport = LinksTransport(self._links)
@@ -235,8 +237,10 @@ class RaftDriver:
         return membership.initial(self._initial_members)
 
     async def stop(self) -> None:
-        """Stop taking part. Everything that waits is resolved; the stores stay open and belong to the caller.
-        Raises StorageFailed when a sync hangs for longer than `Timing.stop_s`; the process should be ended then."""
+        """Stop participating and fail all waiters. The stores belong to the caller and stay open.
+
+        Raise StorageFailed if a sync takes longer than `Timing.stop_s`; the process should then exit.
+        """
         if self._stopped:
             return
         self._stopped = self._ended = True
@@ -245,36 +249,40 @@ class RaftDriver:
         if self._machine is not None:
             self._machine.fail_all(
                 lambda: OutcomeUnknown(
-                    "the node is stopping; retry the write at another node, with the same request id"
+                    "the node is stopping; retry the write on another node with the same request id"
                 ),
-                reads=lambda: NoLeader("the node is stopping; read at another node"),
+                reads=lambda: NoLeader("the node is stopping; read from another node"),
             )
-            self._end_transfers(Unavailable("the node is stopping; look at another node who leads"))
+            self._end_transfers(Unavailable("the node is stopping; query another node for the current leader"))
             await self._end_worker()
 
     async def _end_worker(self) -> None:
-        """Wait for the sync under way, but not for ever: a disk may hang. What it was to make durable was not
-        acknowledged. Raises StorageFailed then; the stores must not be closed under a running sync."""
-        if not await self._worker.end(self._timing.stop_s):
-            raise StorageFailed("the disk did not finish a sync in time; end the process without closing the files")
+        """Wait for the sync in progress, and raise StorageFailed if the disk hangs.
 
-    # Driving
+        The unsynced data was not acknowledged. The stores must not be closed during a sync.
+        """
+        if not await self._worker.end(self._timing.stop_s):
+            raise StorageFailed(
+                "the disk did not finish a sync in time; the process must exit without closing its files"
+            )
+
+    # Ticks and timers
 
     def _on_timer(self) -> None:
         late = self.overdue()
         self._timer_due_s = float("inf")
         if late:
-            # The process had no CPU for a while. What waits in its sockets is read before silence is concluded from:
-            # the loop reads them between what is called soon and what is called soon then.
+            # The process was starved of CPU. Read the sockets before concluding that a peer is silent: the loop polls
+            # them between the two `call_soon` callbacks.
             self._hearing = True
             self._loop.call_soon(self._loop.call_soon, self._tick)
         else:
             self._tick()
 
     def _rest(self, machine: Raft) -> None:
-        """Have the timer go off when the machine needs it, or before."""
+        """Set the timer to fire no later than the machine's next deadline."""
         now_s, due_s = self._runtime.monotonic(), machine.due_s
-        if due_s <= now_s:  # what is overdue after a tick waits for something that wakes the machine
+        if due_s <= now_s:  # work that is still overdue after a tick is waiting for an event
             due_s = now_s + self._timing.tick_s
         if due_s < self._timer_due_s and not self._ended:
             if self._timer is not None:
@@ -295,8 +303,11 @@ class RaftDriver:
             self._rest(machine)
 
     def _guarded(self, step: Callable[[], None]) -> None:
-        """Run a step of the machine and notify who listens. A malformed message is the links' business; anything else
-        that is raised ends the node: a machine that was interrupted in the middle of a step is in doubtful state."""
+        """Run one step of the machine and notify the listeners.
+
+        MalformedMessage propagates to the links. Any other exception stops the node, because an interrupted step leaves
+        the machine in an undefined state.
+        """
         machine = self._machine
         if machine is None or self._ended:
             return
@@ -310,7 +321,7 @@ class RaftDriver:
         except Fatal as error:
             self._fail(error)
         except Exception as error:  # noqa: BLE001 - whatever it is, the node must not carry on
-            fatal = Fatal("the consensus module failed in a way that was not foreseen; the node must stop")
+            fatal = Fatal("the consensus module failed unexpectedly; the node must stop")
             fatal.__cause__ = error
             self._fail(fatal)
 
@@ -353,7 +364,7 @@ class RaftDriver:
             listener(keys_replaced)
 
     def _running(self) -> Raft:
-        """The machine. Raises the Fatal that ended it, or Unavailable when the node was not started or has stopped."""
+        """Return the machine. Raise the Fatal that stopped it, or Unavailable if the node is not running."""
         if self._fatal is not None:
             raise self._fatal
         if self._stopped:
@@ -361,19 +372,16 @@ class RaftDriver:
         return self._started()
 
     def overdue(self) -> bool:
-        """See Consensus."""
         return (
             self._hearing or self._runtime.monotonic() - self._timer_due_s > self._timing.tick_s + _EARLY_S
         ) and not self._ended
 
-    # These raise Unavailable before `start`, and work to the end after a Fatal.
+    # These methods raise Unavailable before `start`, and keep working after a Fatal.
 
     def status(self) -> ConsensusStatus:
-        """See Consensus."""
         return status_of(self._started(), self._runtime.monotonic())
 
     def contact(self) -> tuple[float, bool]:
-        """See Consensus."""
         return self._started().contact()
 
     def _started(self) -> Raft:
@@ -383,7 +391,7 @@ class RaftDriver:
 
 
 def settle(future: asyncio.Future[T], result: T | HoldfastError) -> None:
-    """Resolve a future, unless somebody has."""
+    """Resolve a future unless it is already done."""
     if future.done():
         return
     if isinstance(result, HoldfastError):

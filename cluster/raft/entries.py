@@ -1,7 +1,7 @@
-"""A log entry and the digest chain that ties it to everything before it.
+"""Log entries and the digest chain that links each entry to its predecessors.
 
-Two logs with the same digest at an index are the same log up to there. The digest is what turns "same index and term"
-(Raft's log matching property, which assumes that nothing goes wrong) into something a replica can check.
+Two logs with the same digest at an index are identical up to that index. Raft's log matching property assumes that no
+node is faulty; the digest lets a replica verify it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ORIGIN_DIGEST = bytes(DIGEST_BYTES)
 """The digest before entry 1, the same in every log."""
 
 PAYLOAD_BYTES_MAX = MAX_BATCH_BYTES + 64 * 1024
-"""The largest payload of an entry: the largest batch and what wraps it. Fits in a stored value (4 MiB)."""
+"""Maximum payload of an entry: the largest batch plus framing. Fits in a stored value (4 MiB)."""
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
 Digest = Annotated[bytes, msgspec.Meta(min_length=DIGEST_BYTES, max_length=DIGEST_BYTES)]
@@ -33,7 +33,7 @@ _HEADER = struct.Struct(">QQQB")
 
 
 class Kind(enum.IntEnum):
-    """What an entry is for. The numbers below 16 are pysyncobj's command types."""
+    """The entry type. Values below 16 are pysyncobj's command types."""
 
     BATCHES = 0
     NOOP = 1
@@ -44,9 +44,9 @@ class Kind(enum.IntEnum):
 class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One log entry.
 
-    cluster_time_ms: milliseconds of leadership the cluster had seen when the leader appended it.
-    payload: for BATCHES the encoded batches, for MEMBERSHIP the encoded configuration, for RESTORE what replaces the
-        state (`restore.py`), for NOOP empty.
+    cluster_time_ms: the cluster time (total time with a leader) at which the leader appended the entry.
+    payload: the encoded batches (BATCHES), the encoded configuration (MEMBERSHIP), a `Restoration` (RESTORE), or empty
+        (NOOP).
     digest: BLAKE2b-128 of the previous entry's digest and this entry.
     """
 
@@ -59,7 +59,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """A place in the log and what identifies everything up to it."""
+    """A log position, with the digest that identifies the log up to it."""
 
     index: Count = 0
     term: Count = 0
@@ -68,7 +68,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
 
 
 def chain(previous: bytes, index: int, term: int, cluster_time_ms: int, kind: int, payload: bytes) -> bytes:
-    """The digest of an entry that follows an entry with digest `previous`."""
+    """Return the digest of an entry whose predecessor has the digest `previous`."""
     state = hashlib.blake2b(previous, digest_size=DIGEST_BYTES)
     state.update(_HEADER.pack(index, term, cluster_time_ms, kind))
     state.update(payload)
@@ -76,14 +76,14 @@ def chain(previous: bytes, index: int, term: int, cluster_time_ms: int, kind: in
 
 
 def follow(previous: Entry | Position, *, term: int, cluster_time_ms: int, kind: Kind, payload: bytes = b"") -> Entry:
-    """The next entry after `previous`."""
+    """Create the entry that follows `previous`."""
     index = previous.index + 1
     digest = chain(previous.digest, index, term, cluster_time_ms, kind, payload)
     return Entry(index, term, cluster_time_ms, kind, payload, digest)
 
 
 def follows(previous: Entry | Position, entry: Entry) -> bool:
-    """Whether `entry` is a genuine successor of `previous`: next index, no step back in term or time, right digest."""
+    """Return whether `entry` validly follows `previous`: next index, non-decreasing term and time, correct digest."""
     return (
         entry.index == previous.index + 1
         and entry.term >= previous.term
@@ -94,7 +94,7 @@ def follows(previous: Entry | Position, entry: Entry) -> bool:
 
 
 def position(entry: Entry) -> Position:
-    """Where the entry stands."""
+    """Return the position of an entry."""
     return Position(entry.index, entry.term, entry.cluster_time_ms, entry.digest)
 
 
@@ -104,25 +104,25 @@ _ENTRY = msgspec.msgpack.Decoder(Entry)
 
 
 def encode_batch(batch: Batch) -> bytes:
-    """A batch in the form in which it joins others in an entry."""
+    """Encode a batch for `join_batches`."""
     return _ENCODER.encode(batch)
 
 
 def join_batches(encoded: Sequence[bytes]) -> bytes:
-    """The payload of a BATCHES entry."""
+    """Join encoded batches into the payload of a BATCHES entry."""
     return _ENCODER.encode([msgspec.Raw(batch) for batch in encoded])
 
 
 def split_batches(payload: bytes) -> tuple[Batch, ...]:
-    """The batches of a BATCHES entry. Raises msgspec.DecodeError or msgspec.ValidationError."""
+    """Decode the payload of a BATCHES entry. Raises msgspec.DecodeError or msgspec.ValidationError."""
     return _BATCHES.decode(payload)
 
 
 def encode_entry(entry: Entry) -> bytes:
-    """An entry as the journal stores it."""
+    """Encode an entry for the journal."""
     return _ENCODER.encode(entry)
 
 
 def decode_entry(stored: bytes) -> Entry:
-    """A stored entry. Raises msgspec.DecodeError or msgspec.ValidationError."""
+    """Decode a stored entry. Raises msgspec.DecodeError or msgspec.ValidationError."""
     return _ENTRY.decode(stored)

@@ -1,16 +1,16 @@
-"""The log on disk: pysyncobj's journal interface over a `Store`, with one atomic write for each sync.
+"""The persistent log: pysyncobj's journal interface over a `Store`, with one atomic write per sync.
 
     "l" index (8 bytes, big-endian) -> Entry
-    "m"                             -> format, term, vote, the base, the last index, and what the disk has lived through
-    "c"                             -> the configuration in effect at the base (`membership.Step`)
-    "i"                             -> while a snapshot is being installed: where the log will begin (`Restart`)
-    "w"                             -> there when the node's state was found to be wrong; nothing starts on it again
+    "m"                             -> format, term, vote, base, last index, and the voting flags
+    "c"                             -> the configuration at the base (`membership.Step`)
+    "i"                             -> during a snapshot installation: the new start of the log (`Restart`)
+    "w"                             -> present if the state was found corrupt; the node then refuses to start
 
 All entries above the base are also held in memory (`log_entries.py`).
 
-Truncation, appends, term, vote and trimming collect in memory until `begin_sync`, which writes them as one batch; the
-job it returns makes that durable and may run in another thread; `end_sync` records it. `synced` is what may be
-acknowledged, and `settled` whether term and vote are durable.
+Truncations, appends, term, vote and compaction accumulate in memory until `begin_sync` writes them as one batch. The
+job that it returns makes the batch durable and may run in another thread; `end_sync` records completion. `synced` is
+the highest index that may be acknowledged, and `settled` is whether term and vote are durable.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class _Meta(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Restart(msgspec.Struct, frozen=True, array_like=True):
-    """Where a log begins anew: the position of a snapshot, and the configuration in effect there."""
+    """The new start of a log: a snapshot's position and the configuration at that position."""
 
     at: Position
     members: Step
@@ -64,11 +64,11 @@ def _key(index: int) -> bytes:
 class Journal(LogEntries, JournalInterface):
     """The log, the term and the vote of one node.
 
-    initial: the configuration of entry 1 of a new log; None makes an empty log, whose node waits to be contacted.
-    stamp: the cluster time for entries that pysyncobj's interface appends (`add`), in milliseconds.
+    initial: the configuration in entry 1 of a new log. None creates an empty log, whose node waits to be contacted.
+    stamp: returns the cluster time, in milliseconds, for entries appended through pysyncobj's `add`.
 
-    Raises Corruption when what is stored has a hole, a wrong digest or an unknown format, and Diverged when its node
-    was condemned.
+    Raises Corruption if the stored log has a gap, a wrong digest or an unknown format, and Diverged if `condemn` has
+    marked it.
     """
 
     def __init__(self, store: Store, *, initial: Configuration | None) -> None:
@@ -87,8 +87,8 @@ class Journal(LogEntries, JournalInterface):
         self.stamp: Callable[[], int] = lambda: self.last.cluster_time_ms
         if store.get(_WRONG) is not None:
             raise Diverged(
-                "this node stopped because its records were found to be wrong, and does not start with them again. "
-                + REPLACE
+                "this node stopped because its records were found to be corrupt, and does not start with them"
+                " again. " + REPLACE
             )
         stored = store.get(_META)
         if stored is None:
@@ -100,7 +100,7 @@ class Journal(LogEntries, JournalInterface):
 
     def _create(self, initial: Configuration | None) -> None:
         if self._store.seek(_LOG, _LOG_END) is not None:
-            raise Corruption("the log has entries but no header; restore the data folder or rebuild this node")
+            raise Corruption("the log has entries but no header; restore the data directory or rebuild this node")
         self.configurations = ConfigurationHistory(Step())
         self._meta_changed = True
         if initial is not None and initial.members:
@@ -116,11 +116,11 @@ class Journal(LogEntries, JournalInterface):
             configuration = self._store.get(_CONFIGURATION)
             step = Step() if configuration is None else msgspec.msgpack.decode(configuration, type=Step)
         except MALFORMED as error:
-            raise Corruption("the log's header does not decode; rebuild this node from its peers") from error
+            raise Corruption("the log's header cannot be decoded; rebuild this node from its peers") from error
         if meta.format != FORMAT:
             raise Corruption(
-                f"the log was written by another version, in format {meta.format}; this one reads {FORMAT}: "
-                "start that version again; nothing was changed"
+                f"the log was written by another version, in format {meta.format}, but this version reads"
+                f" format {FORMAT}: start that version again; nothing was changed"
             )
         self._begin_at(meta.base)
         self._term, self._vote = meta.term, meta.vote
@@ -130,18 +130,20 @@ class Journal(LogEntries, JournalInterface):
         for key, value in self._store.scan(_LOG, _LOG_END):
             self._load_entry(key, value)
         if self.last_index != meta.last_index:
-            raise Corruption(f"the log ends at {self.last_index} and should end at {meta.last_index}")
+            raise Corruption(
+                f"the log ends at index {self.last_index}, but its header says that it should end at {meta.last_index}"
+            )
         if self.last.term > self._term:
-            raise Corruption(f"the log holds term {self.last.term}, but the node never went beyond {self._term}")
+            raise Corruption(f"the log contains term {self.last.term}, but the node's stored term is only {self._term}")
 
     def _load_entry(self, key: bytes, value: bytes) -> None:
         expected = self.last_index + 1
         if key != _key(expected):
-            raise Corruption(f"the log has a hole at {expected}; rebuild this node from its peers")
+            raise Corruption(f"the log has a gap at index {expected}; rebuild this node from its peers")
         try:
             entry = decode_entry(value)
         except MALFORMED as error:
-            raise Corruption(f"log entry {expected} does not decode; rebuild this node from its peers") from error
+            raise Corruption(f"log entry {expected} cannot be decoded; rebuild this node from its peers") from error
         if not follows(self.last, entry):
             raise Corruption(f"log entry {expected} has a wrong digest; rebuild this node from its peers")
         self._hold(entry)
@@ -152,12 +154,12 @@ class Journal(LogEntries, JournalInterface):
             try:
                 self.configurations.append(entry.index, membership.decode(entry.payload))
             except MALFORMED as error:
-                raise Corruption(f"log entry {entry.index} holds no configuration") from error
+                raise Corruption(f"log entry {entry.index} does not contain a valid configuration") from error
 
     # Changes, in memory until the next sync
 
     def append(self, entry: Entry) -> None:
-        """Add the next entry. The caller has checked it (`entries.follows`) or made it (`entries.follow`)."""
+        """Append an entry that the caller has verified (`entries.follows`) or created (`entries.follow`)."""
         assert entry.index == self.last_index + 1, "entries are appended in order"
         self._hold(entry)
         key = _key(entry.index)
@@ -177,8 +179,7 @@ class Journal(LogEntries, JournalInterface):
         self.configurations.truncate(from_index)
 
     def compact(self, to_index: int) -> None:
-        """Trim the entries up to and with `to_index`, which becomes the base. The state machine's state up to there
-        must be durable."""
+        """Remove the entries up to and including `to_index`, the new base. The state must be durable up to there."""
         assert self._base.index < to_index <= min(self.synced, self.last_index), "only durable entries are trimmed"
         self.configurations.compact(to_index)
         for index in range(self._base.index + 1, to_index + 1):
@@ -192,70 +193,73 @@ class Journal(LogEntries, JournalInterface):
         self._puts.pop(key, None)
         self._deletes[key] = None
 
-    # What this disk has lived through (DESIGN.md, "A disk that was replaced")
+    # Voting flags (DESIGN.md, "Replaced disks")
 
     @property
     def vouched(self) -> bool:
-        """Whether the log is known to hold all that a disk of this member ever promised. A new log is not."""
+        """Whether the log is known to reflect all of this member's votes and acknowledgements. False for a new log."""
         return self._vouched
 
     def vouch(self) -> None:
-        """From here on the log holds all that a disk of this member ever promised."""
+        """Record that the log now reflects all of this member's votes and acknowledgements."""
         if not self._vouched:
             self._vouched = self._meta_changed = True
             self._owed = (0, 0)
 
     def owe(self, term: int, index: int) -> None:
-        """The leader of `term` had acknowledgements of this member up to `index`, and the disk has forgotten some."""
+        """Record that the disk lost entries which this member acknowledged, up to `index`, to the leader of `term`."""
         if self._vouched or self._owed != (term, index):
             self._vouched, self._founded, self._owed = False, True, (term, index)
             self._meta_changed = True
 
     def owed(self, term: int) -> int:
-        """Up to where the log must reach again, under the leader of `term`, before it is vouched for."""
+        """Return the index that the log must reach under the leader of `term` before this member may vote again."""
         return self._owed[1] if self._owed[0] == term else 0
 
     @property
     def founded(self) -> bool:
-        """Whether this disk knows that the cluster has committed something since its foundation."""
+        """Whether this disk knows that the cluster has committed an entry after the initial one."""
         return self._founded
 
     def note_founded(self) -> None:
-        """The cluster has committed something."""
+        """Record that the cluster has committed an entry after the initial one."""
         if not self._founded:
             self._founded = self._meta_changed = True
 
     def condemn(self) -> None:
-        """The state beside this log is wrong: no node starts with the two again. Durable on return, whatever else waits
-        for a sync; the caller ends the node. Raises StorageFailed."""
+        """Mark the state as corrupt, so that no node starts with this log again.
+
+        The mark is durable on return, independently of pending changes. The caller stops the node. Raises
+        StorageFailed.
+        """
         self._store.write([(_WRONG, b"")])
         self._store.sync()
 
-    # A snapshot takes the place of state and log, which are two stores: `announce_restart` (synced) comes before the
-    # state is exchanged and `restart` after it, so that a start in between knows which of the two it finds.
+    # A snapshot replaces the state and the log, which are separate stores. `announce_restart` is synced before the
+    # state is replaced and `restart` follows it, so that a node that crashes in between can tell which state it has.
 
     @property
     def announced(self) -> Restart | None:
-        """The restart that was announced and neither done nor given up."""
+        """The restart that was announced and is neither completed nor cancelled."""
         return self._restart
 
     def announce_restart(self, restart: Restart) -> None:
-        """The state is about to be exchanged. In effect after the next sync."""
+        """Record that the state is about to be replaced. Takes effect with the next sync."""
         self._restart = restart
         self._deletes.pop(_RESTART, None)
         self._puts[_RESTART] = msgspec.msgpack.encode(restart)
 
     def give_up_restart(self) -> None:
-        """The state was not exchanged."""
+        """Cancel the announced restart because the state was not replaced."""
         self._restart = None
         self._puts.pop(_RESTART, None)
         self._deletes[_RESTART] = None
 
     def restart(self) -> None:
-        """The state was exchanged: the log begins anew, as announced. What it held is gone."""
+        """Discard all entries and restart the log at the announced position, after the state was replaced."""
         restart = self._restart
         assert restart is not None, "a restart is announced first"
-        assert self._in_flight is None, "no sync is under way"
+        assert self._in_flight is None, "no sync is in progress"
         for entry in self._entries:
             self._forget(entry.index)
         self._begin_at(restart.at)
@@ -269,7 +273,7 @@ class Journal(LogEntries, JournalInterface):
 
     @property
     def dirty(self) -> bool:
-        """Whether there is something to write."""
+        """Whether there are unwritten changes."""
         return bool(self._puts or self._deletes) or self._meta_changed
 
     @property
@@ -278,7 +282,7 @@ class Journal(LogEntries, JournalInterface):
         return not (self._meta_changed or self._meta_in_flight)
 
     def begin_sync(self) -> Callable[[], None]:
-        """Write everything collected as one batch; returns the job that makes it durable. One sync at a time."""
+        """Write the pending changes as one batch, and return the job that makes it durable. One sync at a time."""
         assert self._in_flight is None, "one sync at a time"
         meta = _Meta(
             FORMAT, self._term, self._vote, self._base, self.last_index, self._vouched, self._founded,
@@ -292,20 +296,20 @@ class Journal(LogEntries, JournalInterface):
         return self._store.sync
 
     def end_sync(self) -> None:
-        """The job has ended well."""
+        """Record that the sync job succeeded."""
         assert self._in_flight is not None, "a sync was begun"
         self.synced, self._in_flight = self._in_flight, None
         self._meta_in_flight = False
 
     def sync(self) -> None:
-        """Begin, run and end a sync here and now."""
+        """Run a complete sync in the calling thread."""
         self.begin_sync()()
         self.end_sync()
 
     # pysyncobj's interface: commands are (kind byte + payload, index, term), position 0 is the base
 
     def add(self, command: bytes, idx: int, term: int) -> None:
-        """Append a command of this node's own term, as pysyncobj does on becoming leader."""
+        """Append a command in this node's term. pysyncobj uses this on becoming leader."""
         assert idx == self.last_index + 1, "entries are appended in order"
         kind = Kind(command[0])
         self.append(follow(self.last, term=term, cluster_time_ms=self.stamp(), kind=kind, payload=command[1:]))
@@ -327,31 +331,31 @@ class Journal(LogEntries, JournalInterface):
         self._meta_changed = True
 
     def getCurrentTerm(self) -> int:  # noqa: N802
-        """The current term."""
+        """Return the current term."""
         return self._term
 
     def getVotedForNodeId(self) -> str | None:  # noqa: N802
-        """The node voted for in the current term."""
+        """Return the node voted for in the current term."""
         return self._vote
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803
-        """Nothing: what is committed is known from the state machine, which never applies more."""
+        """Do nothing: the commit index is recovered from the state machine, which applies only committed entries."""
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802
-        """What is known to be committed before the state machine is asked."""
+        """Return the index that is known to be committed without consulting the state machine."""
         return self._base.index
 
     def clear(self) -> None:
-        """Refused: pysyncobj wipes the log with this when it loads a dump."""
+        """Raise AssertionError. pysyncobj would call this to wipe the log when it loads a dump."""
         raise AssertionError("the log is never cleared")
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803
-        """Truncate, by position."""
+        """Truncate the log from an offset relative to the base."""
         self.truncate(self._base.index + entryFrom)
 
     def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803
-        """Trim, by position."""
+        """Compact the log up to an offset relative to the base."""
         self.compact(self._base.index + entryTo)
 
     def _destroy(self) -> None:
-        """Nothing: the store belongs to the caller."""
+        """Do nothing: the store belongs to the caller."""

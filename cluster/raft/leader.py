@@ -1,5 +1,6 @@
-"""What a node knows only while it leads: its followers' progress, the read rounds, the clock of the cluster, a transfer
-under way. Made when a term is won and dropped when it ends, so that nothing of one term can leak into another.
+"""The leader's volatile state: follower progress, read rounds, cluster time and any leadership transfer.
+
+It is created when an election is won and dropped when leadership ends, so that nothing leaks between terms.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _STAMPS_PER_S = 1_000_000
 
 
 class Transfer(enum.Enum):
-    """Where a leadership transfer stands."""
+    """The phase of a leadership transfer."""
 
     NONE = "none"
     CATCHING_UP = "catching up"
@@ -37,10 +38,10 @@ class Transfer(enum.Enum):
 
 
 class Leadership:
-    """One term of leading.
+    """The leader's state for one term.
 
-    noop_index: the entry that begins the term; once it is committed, everything before it is known to be.
-    send: hands a message to a member's session; False when it was dropped.
+    noop_index: the first entry of the term; once it is committed, so are all earlier entries.
+    send: queues a message on a member's session; returns False if the message was dropped.
     """
 
     def __init__(
@@ -58,7 +59,7 @@ class Leadership:
         self._age_ms = 0
         self.heartbeat_due_s = now_s
         self._in_use = True
-        """Whether a read rested on the lease since the last round."""
+        """Whether a read has used the lease since the last round."""
         self._shown_index = 0
         self._commit_due_s = float("inf")
         self._in_contact_until_s = float("-inf")
@@ -67,7 +68,9 @@ class Leadership:
         self._transfer_deadline_s = 0.0
         self.transfer_target = ""
         self.successor_was_asked = False
-        """Whether the successor of the latest transfer was asked to campaign: it may, even when this is given up."""
+        """Whether the latest transfer sent TimeoutNow. If so, the target may campaign even after the transfer is
+        aborted.
+        """
         self.noop_index = journal.last_index + 1
         self.commit = 0
         self.progress: dict[str, Progress] = {}
@@ -76,19 +79,20 @@ class Leadership:
         self.autopilot = Autopilot(self_id, now_s)
         self._compare_due_s = now_s
         self.held_from: int | None = None
-        """The log is kept from above this index on, for a snapshot that is being sent."""
+        """Entries above this index are retained for a snapshot that is being sent."""
         self._round_s = now_s
         self._may_lease = timing.leader_lease
         self._lease_until_s = float("-inf")
 
     def cluster_time_ms(self, now_s: float) -> int:
-        """The stamp for an entry appended now: never falls, and owes nothing to wall clocks."""
+        """Return the cluster time for an entry appended now. It never decreases and is independent of wall clocks."""
         since_ms = int((now_s - self.began_s) * 1000)
         return max(self._began_cluster_ms + since_ms, self._journal.last.cluster_time_ms)
 
     def follow_members(self, node_ids: set[str], connected: set[str], contact_s: float) -> None:
-        """Keep progress of these members, this node excepted, and of no others. contact_s: since when at the latest
-        members that were not followed before count as in contact."""
+        """Track the progress of exactly these members, except this node. `contact_s` is the initial contact time of
+        newly tracked members.
+        """
         self._lease_until_s = self._in_contact_until_s = float("-inf")
         for gone in self.progress.keys() - node_ids:
             del self.progress[gone]
@@ -97,7 +101,7 @@ class Leadership:
             progress.connected = node_id in connected
             self.progress[node_id] = progress
 
-    # What a majority of the voters has reached
+    # Quorum calculations
 
     def _majority(self, own: int, of: Callable[[Progress], int]) -> int:
         values = [
@@ -107,8 +111,9 @@ class Leadership:
         return reached_by_majority(values)
 
     def absent(self, node_ids: Iterable[str], now_s: float) -> list[str]:
-        """Those that no quorum can count on now: out of contact, or not known to hold an entry of this term (a new disk
-        gives no vote before it does)."""
+        """Return the members that cannot count towards a quorum: those out of contact, and those not known to have an
+        entry of this term (a new disk does not vote until it has one).
+        """
         heard_s = now_s - self._timing.quorum_timeout_s
         return [
             node_id
@@ -117,8 +122,11 @@ class Leadership:
         ]
 
     def committable(self) -> int:
-        """The highest index that a majority holds durably, this node included only as far as it has synced. Only an
-        entry of the own term commits by counting (Raft paper, section 5.4.2 and figure 8); `self.commit` otherwise."""
+        """Return the highest index that is durable on a majority, counting this node only up to its synced index.
+
+        Only an entry of the current term is committed by counting replicas (Raft paper, section 5.4.2 and figure 8);
+        otherwise return `self.commit`.
+        """
         if self.commit == self._journal.last_index:
             return self.commit
         index = self._majority(self._journal.synced, lambda progress: progress.match)
@@ -127,7 +135,7 @@ class Leadership:
         return self.commit
 
     def quorum_contact_s(self, now_s: float) -> float:
-        """When this node last knew itself to be in contact with a quorum, by its own clock."""
+        """Return the time of the last confirmed contact with a quorum, on this node's clock."""
         contacts = [
             now_s if node_id == self._self_id else self.progress[node_id].contact_s
             for node_id in self._journal.configurations.voters
@@ -135,8 +143,11 @@ class Leadership:
         return reached_by_majority(contacts)
 
     def in_contact(self, now_s: float) -> bool:
-        """Whether there was contact with a quorum within `step_down_s`, or the term is as young. While sessions to
-        a quorum are open, `silence_tolerance_s` is added. Recomputed only when the cached result has expired."""
+        """Return whether the last quorum contact, or the start of the term, was within `step_down_s`.
+
+        While sessions to a quorum are open, `silence_tolerance_s` is added. Recomputed only when the cached result has
+        expired.
+        """
         if now_s > self._in_contact_until_s:
             contact_s = max(self.quorum_contact_s(now_s), self.began_s)
             self._in_contact_until_s = contact_s + self._timing.step_down_s
@@ -146,13 +157,13 @@ class Leadership:
         return tolerated and bool(self._majority(1, lambda progress: int(progress.connected)))
 
     def confirm_reads(self) -> None:
-        """Answer the questions whose round a quorum has echoed."""
+        """Respond to the ReadIndex requests whose round a quorum has acknowledged."""
         if not self.rounds.waits:
             return
         self.rounds.echoed(self._majority(self._stamp, lambda progress: progress.stamp))
 
     def holds_lease(self, now_s: float) -> bool:
-        """Whether no other node can have been elected by now. Worked out anew only when what is known has run out."""
+        """Return whether the lease is valid, so that no other leader can exist. Recomputed only after it expires."""
         self._in_use = True
         if now_s < self._lease_until_s:
             return True
@@ -165,12 +176,12 @@ class Leadership:
         return now_s < self._lease_until_s
 
     def end_lease(self) -> None:
-        """For the rest of the term: a successor may stand at any time, or this node is ending."""
+        """Give up the lease for the rest of the term, because a successor may campaign or this node is stopping."""
         self._may_lease = False
         self._lease_until_s = float("-inf")
 
     def trim_index(self) -> int:
-        """The highest index that every member has durably which keeps up; the others will need a snapshot."""
+        """Return the highest index that is durable on every member that keeps up. The others will need a snapshot."""
         last = self._journal.last_index
         held = [p.match for p in self.progress.values() if p.match < last and self._keeps_up(p)]
         if self.held_from is not None and self._may_be_kept(self.held_from):
@@ -178,14 +189,13 @@ class Leadership:
         return min([self._journal.synced, *held])
 
     def _keeps_up(self, progress: Progress) -> bool:
-        """Whether the log is kept for a member: it was in contact not long ago (or is new) and is not too far
-        behind."""
+        """Return whether to retain the log for a member: it is new or had recent contact, and is not too far behind."""
         if progress.needs_snapshot or progress.contact_s < self._round_s - self._timing.away_s:
             return False
         return self._may_be_kept(progress.match or self._journal.base.index)  # 0: not known yet
 
     def _may_be_kept(self, index: int) -> bool:
-        """Whether the log has all that follows `index`, and that is no more than may be kept for one member."""
+        """Return whether the log has all entries after `index`, and they are within the lag limit for one member."""
         if index == self._journal.last_index:
             return True
         return index >= self._journal.base.index and lag(self._journal, self._limits, index) <= 1
@@ -194,25 +204,25 @@ class Leadership:
 
     @property
     def read_ready(self) -> bool:
-        """Whether the own term's no-op is committed, so that the commit index is current."""
+        """Whether this term's no-op is committed, so that the commit index is current."""
         return self.commit >= self.noop_index
 
     @property
     def due_s(self) -> float:
-        """When the followers must hear something."""
+        """When the next heartbeat or Commit message is due."""
         return min(self.heartbeat_due_s, self._commit_due_s)
 
     @property
     def has_news(self) -> bool:
-        """Whether something can be committed, a read answered, or a transfer driven."""
+        """Whether a tick could commit entries, confirm reads or advance a transfer."""
         return self.rounds.waits or self.transferring or self.committable() > self.commit
 
     def broadcast_due(self, now_s: float) -> bool:
-        """Whether a heartbeat or a read round is due."""
+        """Return whether a heartbeat or a read round is due."""
         return now_s >= self.heartbeat_due_s or (self.rounds.has_open and self.read_ready)
 
     def broadcast(self, now_s: float) -> None:
-        """Begin a round: send every connected member what it misses, or a heartbeat."""
+        """Start a round: send every connected member its missing entries, or a heartbeat."""
         self._round_s = now_s
         self._stamp = max(self._stamp + 1, int(now_s * _STAMPS_PER_S))
         used = self._in_use or self._journal.last_index != self._shown_index
@@ -227,21 +237,21 @@ class Leadership:
                 self._replicate(node_id, progress, heartbeat=True)
 
     def committed(self, now_s: float) -> None:
-        """The commit index rose, and no round is due that announces it."""
+        """Schedule a Commit message, because the commit index advanced and no round is due to announce it."""
         self._commit_due_s = min(self._commit_due_s, now_s + self._timing.commit_lag_s)
 
     def send_commit_if_due(self, now_s: float) -> None:
-        """Announce what was committed last, if that has waited for long enough."""
+        """Announce the commit index if the scheduled Commit message is due."""
         if now_s >= self._commit_due_s:
             self.send_commit()
 
     def send_commit_first(self) -> None:
-        """Announce what was not announced yet: whoever is answered next waits until it has applied as much."""
+        """Announce a pending commit index before a ReadIndex response, whose recipient must apply up to that index."""
         if self._commit_due_s < float("inf"):
             self.send_commit()
 
     def send_commit(self) -> None:
-        """Let followers apply what was committed, without waiting for the next round."""
+        """Announce the commit index to the followers without waiting for the next round."""
         self._commit_due_s = float("inf")
         entry = self._journal.at(self.commit)
         assert entry is not None, "what is being committed is in the log"
@@ -269,7 +279,7 @@ class Leadership:
             window_bytes=self._limits.window_bytes, window_messages=self._limits.window_messages
         )  # fmt: skip
         probe = progress.mode is Mode.PROBE
-        # Followers at the same place share one message, which is then encoded once.
+        # Followers at the same position share one message, which is encoded only once.
         states = (self.comparison.sample.index, self.comparison.agreed.index)
         key = (self._stamp, self.commit, progress.next, self._journal.last_index, int(room), int(probe), *states)
         if self._shared is None or self._shared[0] != key:
@@ -296,8 +306,10 @@ class Leadership:
         )
 
     def _without_log(self, node_id: str) -> Entry | Position:
-        """The member needs entries that were trimmed, and will be sent a snapshot (`snapshot_sender.py`). Until it has
-        that, it is only kept in contact (the position sent is one that it cannot have)."""
+        """Mark a member as needing a snapshot (`snapshot_sender.py`), because the entries it needs were compacted.
+
+        Return a position that the member cannot have, so that AppendEntries only maintains contact meanwhile.
+        """
         progress = self.progress[node_id]
         if not progress.needs_snapshot:
             progress.needs_snapshot = True
@@ -310,12 +322,12 @@ class Leadership:
         return self._journal.last
 
     def replied(self, node_id: str, reply: AppendReply) -> None:
-        """A follower's reply of this term."""
+        """Handle a follower's AppendEntries response of this term."""
         progress = self.progress.get(node_id)
         if progress is None:
             return
         if reply.stamp > self._stamp or (reply.accepted and reply.index > self._journal.last_index):
-            raise MalformedMessage("an acknowledgement of something that was never sent")
+            raise MalformedMessage("the peer acknowledged a round or an entry that was never sent")
         progress.eligible, progress.low_on_room = reply.eligible, reply.low_on_room
         if reply.stamp > progress.stamp:
             progress.stamp, sent_s = reply.stamp, reply.stamp / _STAMPS_PER_S
@@ -327,7 +339,7 @@ class Leadership:
         if not reply.accepted:
             self._rejected(node_id, progress, reply)
         if progress.connected and progress.next <= self._journal.last_index:
-            # A new place to try is tried at once; the same place again waits for the next round.
+            # Probe a new index immediately; a repeated probe waits for the next round.
             self._replicate(node_id, progress, heartbeat=progress.next != before)
 
     def _rejected(self, node_id: str, progress: Progress, reply: AppendReply) -> None:
@@ -339,23 +351,23 @@ class Leadership:
                 "member_lost_acknowledged_entries",
                 member=node_id,
                 match_index=progress.match,
-                advice="its disk was replaced, or restored to an earlier state: it gives no vote until it is filled "
-                "again, which happens by itself",
+                advice="the member's disk was replaced or restored to an earlier state: it does not vote until it"
+                " has caught up, which happens automatically",
             )
 
-    # Comparing states
+    # Comparing state digests
 
     def compare_due(self, now_s: float) -> bool:
-        """Whether the replicas' states are to be compared again. Says so once for each time."""
+        """Return True once per interval, when the replicas' states are due to be compared."""
         if now_s < self._compare_due_s:
             return False
         self._compare_due_s = now_s + self._timing.state_compare_s
         return True
 
-    # Handing leadership over
+    # Leadership transfer
 
     def begin_transfer(self, target: str, now_s: float) -> None:
-        """Hold proposals back until `target` has the whole log, then ask it to campaign."""
+        """Start a transfer: pause proposals until `target` has the whole log, then send it TimeoutNow."""
         self.transfer_target = target
         self.successor_was_asked = False
         self._transfer = Transfer.CATCHING_UP
@@ -363,11 +375,11 @@ class Leadership:
 
     @property
     def transferring(self) -> bool:
-        """Whether proposals are held back for a transfer."""
+        """Whether proposals are paused for a transfer."""
         return self._transfer is not Transfer.NONE
 
     def drive_transfer(self, now_s: float) -> None:
-        """Ask the target once it has caught up; give up when it takes too long."""
+        """Send TimeoutNow once the target has caught up, or abort the transfer on timeout."""
         if self._transfer is Transfer.NONE:
             return
         progress = self.progress.get(self.transfer_target)
@@ -382,15 +394,15 @@ class Leadership:
 
     @property
     def needs_snapshots(self) -> bool:
-        """Whether a member needs entries that were trimmed."""
+        """Whether any member needs entries that were compacted."""
         return any(progress.needs_snapshot for progress in self.progress.values())
 
     def low_on_room(self) -> frozenset[str]:
-        """The members in contact that say that their disks are below their reserves."""
+        """Return the connected members that report free disk space below their reserve."""
         return frozenset(name for name, at in self.progress.items() if at.low_on_room and at.connected)
 
     def successors(self) -> list[str]:
-        """Voters that could lead next: connected and keeping up, the furthest first."""
+        """Return the voters that could become leader: connected and keeping up, the most up to date first."""
         fit = [
             (-progress.match, node_id)
             for node_id, progress in self.progress.items()

@@ -1,9 +1,8 @@
-"""Which recoveries a membership descends from, so that a node that was given up is distinguished from a member.
+"""The lineage of a configuration: the recoveries it descends from. It tells excluded nodes from members.
 
-A recovery from a lost quorum (`recovery.py`) makes a new membership out of one survivor, against the rules of Raft: the
-nodes that were given up may hold a majority of the old one. A lineage is the ids of the recoveries, one behind the
-other. It stands in the configuration, so that the log, its trimming and snapshots carry it like the members. Decisions;
-nothing here sends or stores.
+A recovery from quorum loss (`recovery.py`) creates a new configuration from one survivor, outside the rules of Raft:
+the excluded nodes may be a majority of the old configuration. A lineage is the concatenation of the recovery ids. It is
+a field of the configuration, so it survives log compaction and is included in snapshots. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -11,26 +10,26 @@ from __future__ import annotations
 import enum
 
 ID_BYTES = 8
-"""The length of a recovery's id: random, so that two recoveries of the same cluster differ."""
+"""The length of a recovery id. Ids are random, so that two recoveries of the same cluster differ."""
 
 RECOVERIES_MAX = 128
 """How many recoveries a lineage can hold."""
 
 
 class Kinship(enum.Enum):
-    """How another node's lineage stands to this node's."""
+    """The relation of a peer's lineage to this node's."""
 
     SAME = "same"
     BEHIND = "behind"
-    """The other one has not seen a recovery that this one descends from: it joins, or it was given up."""
+    """The peer has not seen one of this node's recoveries: it is joining, or it was excluded."""
     AHEAD = "ahead"
-    """The other one descends from a recovery that this one knows nothing of."""
+    """The peer descends from a recovery that this node has not seen."""
     FOREIGN = "foreign"
-    """Each descends from a recovery of its own: two survivors were made clusters of their own."""
+    """Two survivors were recovered separately, into two clusters."""
 
 
 def kinship(own: bytes, other: bytes) -> Kinship:
-    """How `other` stands to `own`."""
+    """Return the relation of `other` to `own`."""
     if own == other:
         return Kinship.SAME
     if own.startswith(other):
@@ -39,22 +38,22 @@ def kinship(own: bytes, other: bytes) -> Kinship:
 
 
 class Verdict(enum.Enum):
-    """What a node does about a peer that it has dialled."""
+    """How a node treats a peer that it has dialled."""
 
     SPEAK = "speak"
     FOUNDED = "founded"
-    """Speak, and know that the cluster has a history: this node founds none."""
+    """Accept the peer, and record that the cluster already exists, so that this node does not bootstrap another."""
     REFUSE = "refuse"
     LEFT_BEHIND = "left behind"
-    """This node was given up in a recovery: it must stop for good."""
+    """A recovery excluded this node: it must stop permanently."""
 
 
 def judge(own: bytes, peer: bytes, *, vouched: bool, has_led_or_heard: bool) -> Verdict:
-    """Judge a peer by its lineage (DESIGN.md, "A quorum that is lost for good").
+    """Decide how to treat a peer, from its lineage (DESIGN.md, "Recovery from quorum loss").
 
-    vouched: of this node's log. A log that is not vouched for gives no vote and is being filled: it is behind for a
-    while. has_led_or_heard: since this process began, it has led, or followed another leader than this peer. It then
-    belongs to a membership that is alive, and whoever recovered a survivor was mistaken: for people to settle.
+    vouched: `Journal.vouched`. A node without it does not vote and is catching up, so it is expected to be behind.
+    has_led_or_heard: since this process started, it has been the leader or followed a leader other than this peer. Its
+        cluster is then still working and the recovery was a mistake, which an operator must resolve.
     """
     match kinship(own, peer):
         case Kinship.SAME | Kinship.BEHIND:

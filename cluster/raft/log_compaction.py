@@ -1,5 +1,7 @@
-"""Trimming the log: only what every member has that keeps up, what this node's state machine has applied *and made
-durable*, and never the tail that members need who come back from a restart.
+"""Log compaction.
+
+An entry is removed only if every member that keeps up has it and the local state machine has applied it durably. A tail
+of recent entries is retained for members that restart.
 """
 
 from __future__ import annotations
@@ -17,14 +19,13 @@ _log = structlog.get_logger(__name__)
 
 
 def lag(journal: Journal, limits: Limits, index: int) -> float:
-    """How far `index` is behind, as a part of what may be kept in the log for one member. Not for an index below the
-    base."""
+    """Return how far `index` is behind, as a fraction of the lag limit. `index` must not be below the base."""
     last = journal.last_index
     return max((last - index) / limits.log_lag, journal.size_between(index, last) / limits.log_lag_bytes)
 
 
 class LogCompactor:
-    """Trims one node's log, a step at a time. on_failure: the state machine's sync failed."""
+    """Compacts one node's log incrementally. `on_failure` is called if the state machine's sync fails."""
 
     def __init__(
         self,
@@ -44,16 +45,16 @@ class LogCompactor:
         self._running = False
 
     def held_by_all(self, index: int) -> None:
-        """Every member has the log up to `index` durably (the leader says so). Falls when a member is added."""
+        """Record the index that the leader reports as durable on all members. It decreases when a member is added."""
         self._held_by_all = index
 
     @property
     def held(self) -> int:
-        """What `held_by_all` was told last."""
+        """The last index passed to `held_by_all`."""
         return self._held_by_all
 
     def step(self) -> None:
-        """Start to trim if there is enough to trim."""
+        """Start a compaction if enough entries can be removed."""
         if self._running:
             return
         base = self._journal.base.index
@@ -63,11 +64,11 @@ class LogCompactor:
             return
         to_index = min(floor, base + self._limits.trim_max)
         self._running = True
-        # What has been applied by now becomes durable with this sync; it includes everything up to `to_index`.
+        # This sync makes everything applied so far durable, which includes all entries up to `to_index`.
         self._run_job(self._machine.sync, lambda error: self._state_is_durable(to_index, error))
 
     def _floor(self) -> int:
-        """What may go by what is known now. The tail is counted from the highest index that could go."""
+        """Return the highest index that can be removed now, allowing for the retained tail."""
         held = min(self._held_by_all, self._machine.applied.index, self._journal.synced)
         return self._journal.before_tail(held, count=self._limits.log_tail, bytes_max=self._limits.log_tail_bytes)
 
@@ -76,7 +77,7 @@ class LogCompactor:
         if error is not None:
             self._on_failure(error)
             return
-        # A member that was added while the sync ran needs the log from its beginning.
+        # A member that was added during the sync needs the log from its start.
         to_index = min(to_index, self._floor())
         if to_index > self._journal.base.index:
             self._journal.compact(to_index)

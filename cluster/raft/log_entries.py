@@ -1,7 +1,7 @@
-"""The entries of the log as they are held in memory.
+"""The in-memory log.
 
-The *base* is the position below the first entry: index 0 in a new log, later the last entry that was trimmed or that a
-snapshot covered.
+The *base* is the position before the first entry: index 0 in a new log, and later the last entry that was compacted or
+covered by a snapshot.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from holdfast.cluster.raft.entries import Entry, Position, position
 
 
 class LogEntries:
-    """The base and all entries above it. `Journal` adds the disk."""
+    """The base and all entries after it. `Journal` adds persistence."""
 
     def __init__(self) -> None:
         self._base = Position()
         self._entries: list[Entry] = []
-        # By position: the payload bytes up to and with the entry, counted from where this object began.
+        # For each entry, the cumulative payload size up to and including it, since this object was created.
         self._ends: list[int] = []
         self._trimmed_bytes = 0
         self.last_index = 0
@@ -34,21 +34,20 @@ class LogEntries:
         return self._entries[-1] if self._entries else self._base
 
     def entry(self, index: int) -> Entry:
-        """The entry at an index above the base and up to the last."""
+        """Return the entry at an index after the base."""
         offset = index - self._base.index - 1
         assert 0 <= offset < len(self._entries), f"no entry {index} in the log"
         return self._entries[offset]
 
     def at(self, index: int) -> Entry | Position | None:
-        """The entry at an index, the base at its own, None outside the log."""
+        """Return the entry at an index, the base at the base's index, or None outside the log."""
         offset = index - self._base.index - 1
         if offset == -1:
             return self._base
         return self._entries[offset] if 0 <= offset < len(self._entries) else None
 
     def between(self, first: int, *, count: int, bytes_max: int) -> tuple[Entry, ...]:
-        """Entries from `first` on: at most `count`, and at most `bytes_max` of payload unless the first alone has
-        more."""
+        """Return entries starting at `first`, limited to `count` and to `bytes_max` of payload, but at least one."""
         offset = first - self._base.index - 1
         assert offset >= 0, f"entry {first} was trimmed"
         taken, size = 0, 0
@@ -65,12 +64,13 @@ class LogEntries:
         return self._trimmed_bytes if offset == -1 else self._ends[offset]
 
     def size_between(self, after: int, until: int) -> int:
-        """The payload, in bytes, of the entries above `after` and up to `until`; neither is below the base."""
+        """Return the payload size in bytes of the entries in (`after`, `until`]. Neither may be below the base."""
         return self._payload_until(until) - self._payload_until(after)
 
     def before_tail(self, end: int, *, count: int, bytes_max: int) -> int:
-        """The index below the tail that ends with entry `end`: at most `count` entries, and at most `bytes_max` of
-        payload. The base when the tail reaches it."""
+        """Return the index before the tail that ends at `end`, or the base if the tail reaches it. The tail has at most
+        `count` entries and `bytes_max` of payload.
+        """
         if end - self._base.index <= 0:
             return self._base.index
         until = self._payload_until(end)
@@ -95,7 +95,7 @@ class LogEntries:
         self.last_index = from_index - 1
 
     def _trim(self, to_index: int) -> None:
-        """Drop the entries up to and with `to_index`, which becomes the base."""
+        """Drop the entries up to and including `to_index`, which becomes the base."""
         base, count = position(self.entry(to_index)), to_index - self._base.index
         self._trimmed_bytes = self._ends[count - 1]
         del self._entries[:count]
@@ -103,7 +103,7 @@ class LogEntries:
         self._base = base
 
     def _begin_at(self, base: Position) -> None:
-        """Drop everything and begin anew above `base`."""
+        """Drop all entries and restart the log after `base`."""
         self._entries.clear()
         self._ends.clear()
         self._base = base

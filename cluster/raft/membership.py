@@ -1,7 +1,7 @@
-"""Who belongs to the cluster, as the log says it (Raft thesis, chapter 4: one server at a time).
+"""Cluster membership as recorded in the log (Raft thesis, chapter 4: single-server changes).
 
-A configuration is in effect from the moment it is appended, committed or not, and goes out of effect when its entry
-is truncated. The history follows the log entry by entry; the journal drives it, so that neither can forget the other.
+A configuration takes effect when it is appended, committed or not, and is reverted if its entry is truncated. The
+journal updates the history with every change to the log, so the two cannot get out of step.
 """
 
 from __future__ import annotations
@@ -14,13 +14,17 @@ from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.consensus import Member
 
 MEMBERS_MAX = 64
-"""Members of one cluster, learners included."""
+"""Maximum number of members in a cluster, including learners."""
 
 
 class Configuration(msgspec.Struct, frozen=True, array_like=True):
-    """The members in order of node id. `promoting` names the learners that become voters when they have caught up.
-    `lineage`: which recoveries from a lost quorum this membership descends from (`lineage.py`). `autopilot`: what the
-    leader may do by itself; None where nobody has said."""
+    """A cluster configuration.
+
+    members: sorted by node id.
+    promoting: the learners that become voters once they have caught up.
+    lineage: the recoveries from quorum loss that this configuration descends from (`lineage.py`).
+    autopilot: the autopilot configuration, or None for the default.
+    """
 
     members: tuple[Member, ...] = ()
     promoting: tuple[str, ...] = ()
@@ -38,11 +42,11 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         return tuple((member.node_id, member.cluster_address) for member in self.members)
 
     def member(self, node_id: str) -> Member | None:
-        """The member of this id."""
+        """Return the member with this id, or None."""
         return next((member for member in self.members if member.node_id == node_id), None)
 
     def with_learner(self, member: Member) -> Configuration:
-        """This and one more member, which does not vote yet. One that asks to be a voter is promoted later."""
+        """Return a copy with the member added as a learner. A member with `voter` set is promoted later."""
         assert self.member(member.node_id) is None, "a member is added once"
         learner = msgspec.structs.replace(member, voter=False)
         promoting = (*self.promoting, member.node_id) if member.voter else self.promoting
@@ -51,7 +55,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         )
 
     def promoted(self, node_id: str) -> Configuration:
-        """This with a learner as a voter."""
+        """Return a copy in which a learner is a voter."""
         members = [
             msgspec.structs.replace(member, voter=True) if member.node_id == node_id else member
             for member in self.members
@@ -60,7 +64,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         return msgspec.structs.replace(self, members=_ordered(members), promoting=promoting)
 
     def with_vote(self, node_id: str, *, voter: bool) -> Configuration:
-        """This with a member that is to vote, as soon as it has caught up, or is to vote no more."""
+        """Return a copy in which a member is demoted, or is marked for promotion once it has caught up."""
         member = self.member(node_id)
         assert member is not None, "only a member has a vote"
         if member.voter and voter:
@@ -68,7 +72,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         return self.without(node_id).with_learner(msgspec.structs.replace(member, voter=voter))
 
     def without(self, node_id: str) -> Configuration:
-        """This without a member."""
+        """Return a copy without the member."""
         return msgspec.structs.replace(
             self,
             members=tuple(member for member in self.members if member.node_id != node_id),
@@ -77,7 +81,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
 
 
 def initial(members: Iterable[Member]) -> Configuration:
-    """The configuration that entry 1 of every log holds. The order in which members are given does not matter."""
+    """Return the configuration for entry 1 of every log. The order of `members` does not matter."""
     ordered = _ordered(members)
     if len({member.node_id for member in ordered}) != len(ordered):
         raise ValueError("a node id appears twice among the initial members")
@@ -91,24 +95,24 @@ def _ordered(members: Iterable[Member]) -> tuple[Member, ...]:
 
 
 def encode(configuration: Configuration) -> bytes:
-    """The payload of a MEMBERSHIP entry."""
+    """Encode the payload of a MEMBERSHIP entry."""
     return msgspec.msgpack.encode(configuration)
 
 
 def decode(payload: bytes) -> Configuration:
-    """A MEMBERSHIP entry's payload. Raises msgspec.DecodeError or msgspec.ValidationError."""
+    """Decode the payload of a MEMBERSHIP entry. Raises msgspec.DecodeError or msgspec.ValidationError."""
     return msgspec.msgpack.decode(payload, type=Configuration)
 
 
 class Step(msgspec.Struct, frozen=True, array_like=True):
-    """A configuration and the index of the entry that brought it; 0 before the first."""
+    """A configuration and the index of its entry; index 0 before the first."""
 
     index: int = 0
     configuration: Configuration = Configuration()
 
 
 class ConfigurationHistory:
-    """The configurations of the log: the one in effect below its first entry, and every one since."""
+    """The configuration at the log's base, and every later configuration."""
 
     def __init__(self, base: Step) -> None:
         self._steps = [base]
@@ -116,7 +120,7 @@ class ConfigurationHistory:
         self._refresh()
 
     def on_change(self, callback: Callable[[], None]) -> None:
-        """Call back whenever another configuration comes into effect."""
+        """Set the callback for changes of the current configuration."""
         self._on_change = callback
 
     def _refresh(self) -> None:
@@ -126,22 +130,22 @@ class ConfigurationHistory:
 
     @property
     def previous(self) -> Configuration:
-        """What was in effect before the current configuration; the current one when there was none."""
+        """The previous configuration, or the current one if there is none."""
         return self._steps[-2].configuration if len(self._steps) > 1 else self.current
 
     def at(self, index: int) -> Step:
-        """The configuration that was in effect after the entry at `index`."""
+        """Return the configuration that was in effect after the entry at `index`."""
         return next((step for step in reversed(self._steps) if step.index <= index), self._steps[0])
 
     def append(self, index: int, configuration: Configuration) -> None:
-        """The log grew by a MEMBERSHIP entry."""
+        """Record an appended MEMBERSHIP entry."""
         assert index > self.index or len(self._steps) == 1, "configurations come in log order"
         self._steps.append(Step(index, configuration))
         self._refresh()
         self._on_change()
 
     def truncate(self, from_index: int) -> None:
-        """The log lost its entries from `from_index` on."""
+        """Revert the configurations at or after `from_index`."""
         kept = [step for step in self._steps[1:] if step.index < from_index]
         if len(kept) + 1 != len(self._steps):
             self._steps = [self._steps[0], *kept]
@@ -149,12 +153,12 @@ class ConfigurationHistory:
             self._on_change()
 
     def reset(self, base: Step) -> None:
-        """The log begins anew at a snapshot, in whose configuration it stood."""
+        """Restart the history with a snapshot's configuration."""
         self._steps = [base]
         self._refresh()
         self._on_change()
 
     def compact(self, to_index: int) -> None:
-        """The log lost its entries up to `to_index`. What is in effect does not change."""
+        """Drop the history up to `to_index`. The current configuration does not change."""
         self._steps = [self.at(to_index), *(step for step in self._steps if step.index > to_index)]
         self._refresh()

@@ -1,4 +1,4 @@
-"""Membership changes at the leader: one at a time, who waits for them, and the promotion of learners that caught up."""
+"""Membership changes on the leader: one change at a time, their waiters, and the promotion of learners."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from holdfast.cluster.raft.timing import Timing
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError
 
 OnChangeDone = Callable[[int | HoldfastError], None]
-"""Called with the index of a membership change or a restore once it is applied, or why it failed."""
+"""Called with the index of a membership change or restore once it is applied, or with the error."""
 
 _log = structlog.get_logger(__name__)
 
 
 class MemberChanges:
-    """append: appends a configuration to the log, at its index."""
+    """The leader's membership changes. `append` appends a configuration to the log and returns its index."""
 
     def __init__(self, journal: Journal, timing: Timing, append: Callable[[Configuration], int]) -> None:
         self._journal = journal
@@ -28,7 +28,7 @@ class MemberChanges:
         self._waiting: dict[int, OnChangeDone] = {}
 
     def _settled(self, leadership: Leadership) -> bool:
-        """Whether a membership change may be appended: the term's no-op and the change before are committed."""
+        """Return whether a change may be appended: the term's no-op and the previous change are committed."""
         return leadership.read_ready and self._journal.configurations.index <= leadership.commit
 
     def begin(
@@ -40,16 +40,20 @@ class MemberChanges:
         now_s: float,
         force: bool = False,
     ) -> None:
-        """Append a change at once. Raises Conflict, FailedPrecondition when the voters that are left could not do with
-        one another, or what `change` raises. force: do with voters that are in contact and have yet to catch up."""
+        """Append a change immediately. With `force`, reachable voters count even if they have not caught up.
+
+        Raises Conflict, FailedPrecondition if the remaining voters could not form a quorum, or an error of `change`.
+        """
         configuration = change(self._journal.configurations.current)
         if not self._settled(leadership):
-            raise Conflict("another membership change is under way, or the leader is new; try again in a moment")
+            raise Conflict(
+                "another membership change is in progress, or the leader was just elected; try again in a moment"
+            )
         _check_left(leadership, self._journal.configurations.voters, configuration.voters, now_s, force=force)
         self._waiting[self._append(configuration)] = on_done
 
     def promote_learners(self, leadership: Leadership, now_s: float, *, may_vote: Callable[[str], bool]) -> None:
-        """Make a voter of a learner that is to be one, may be one by now, and has caught up."""
+        """Promote one learner that is marked for promotion, is allowed by `may_vote` and has caught up."""
         current = self._journal.configurations.current
         if not current.promoting or not self._settled(leadership):
             return
@@ -67,22 +71,22 @@ class MemberChanges:
                 return
 
     def remove_dead(self, leadership: Leadership, node_id: str, *, silent_s: float) -> None:
-        """Remove a member that is dead, unless another change is under way."""
+        """Remove a dead member, unless another change is in progress."""
         if self._settled(leadership):
             _log.warning(
                 "dead_server_removed",
                 member=node_id,
                 silent_s=round(silent_s),
-                advice="it is no member any more; if the machine is back, join it under a new node id",
+                advice="the node is no longer a member; if the machine returns, join it under a new node id",
             )
             self._append(self._journal.configurations.current.without(node_id))
 
     def applied(self, index: int) -> OnChangeDone | None:
-        """The change at `index` is applied: who is to be notified."""
+        """Remove and return the waiter of the change that was applied at `index`."""
         return self._waiting.pop(index, None)
 
     def fail(self, error: Callable[[], HoldfastError]) -> None:
-        """Resolve everything."""
+        """Fail all waiters."""
         waiting, self._waiting = self._waiting, {}
         for on_done in waiting.values():
             on_done(error())
@@ -91,21 +95,24 @@ class MemberChanges:
 def _check_left(
     leadership: Leadership, before: Sequence[str], left: Sequence[str], now_s: float, *, force: bool
 ) -> None:
-    """Raise FailedPrecondition when a voter is to go and the rest have no majority that can be counted on. Without one
-    nothing can be committed any more, not even the way back."""
+    """Raise FailedPrecondition if removing a voter would leave no reliable majority.
+
+    Without a majority nothing could be committed, not even a change that reverts the removal.
+    """
     if set(before) <= set(left):
         return
     absent = leadership.absent(left, now_s)
     if not _leaves_majority(absent, left):
         raise FailedPrecondition(
-            f"the voters left would need {', '.join(absent)} for a majority, which the leader does not reach, or not "
-            "yet: start them and wait until they have caught up (see the list of peers), or remove them first"
+            f"the remaining voters would need {', '.join(absent)} for a majority, which the leader cannot"
+            " reach: start them and wait until they have caught up (see the list of peers), or remove them"
+            " first"
         )
     behind = [node_id for node_id in left if node_id in absent or not leadership.autopilot.healthy(node_id)]
     if not (force or _leaves_majority(behind, left)):
         raise FailedPrecondition(
-            f"the voters left would need {', '.join(behind)} for a majority, which must catch up first: no write would "
-            "be answered until then. Wait for that (see autopilot's state), or use force"
+            f"the remaining voters would need {', '.join(behind)} for a majority, which must catch up first:"
+            " writes would block until then. Wait for that (see the autopilot state), or use force"
         )
 
 

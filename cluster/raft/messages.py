@@ -1,7 +1,7 @@
-"""What members say to each other: tagged msgpack structs, never pickle. Who said it is known from the session.
+"""Raft messages: tagged msgpack structs, never pickle. The session identifies the sender.
 
-Every message carries the sender's term. Decoding checks types, ranges, sizes and the shape of the entries; what does
-not pass raises `MalformedMessage`, upon which the links drop the session.
+Every message carries the sender's term. Decoding checks types, ranges, sizes and the sequence of entries. An invalid
+message raises `MalformedMessage`, and the links then close the session.
 """
 
 from __future__ import annotations
@@ -39,15 +39,16 @@ SnapshotId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 
 
 class MalformedMessage(ValueError):
-    """Bytes that are no message of ours. The session they came from is to be dropped."""
+    """The bytes are not a valid Raft message. The session that delivered them must be closed."""
 
 
 class PreVote(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
-    """Would you vote for me in `term` (my term and one)? Changes nothing at either side (Raft thesis 9.6). A node that
-    does not vote asks with term 0, only to learn the term and the members.
+    """A pre-vote request for `term`, the sender's term plus one. It changes no state (Raft thesis 9.6).
 
-    address: where the candidate is answered by one whose log does not name it. founding: as far as the candidate's disk
-    knows, nothing was committed yet.
+    A node that cannot vote sends term 0, only to learn the current term and members.
+
+    address: where to send the response if the receiver's log does not list the candidate.
+    founding: as far as the candidate's disk knows, nothing has been committed yet.
     """
 
     term: Count
@@ -58,8 +59,12 @@ class PreVote(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
 
 
 class PreVoteReply(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """`asked_term` is the term asked about; `term` the sender's own. A rejection brings the members as the sender knows
-    them: whoever asks may have missed that the leader joined. founded: the sender knows that something was committed.
+    """The response to a PreVote.
+
+    term: the sender's term.
+    asked_term: the term in the request.
+    contacts: in a rejection, the members that the sender knows, since the requester may not know the leader.
+    founded: the sender knows that an entry has been committed.
     """
 
     term: Count
@@ -70,8 +75,9 @@ class PreVoteReply(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Vote(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):
-    """Vote for me in `term`. `transfer`: the leader itself asked for this election, so do not hold it off. The others
-    as in PreVote."""
+    """RequestVote. `transfer` means that the leader requested this election, so leader stickiness does not apply. The
+    other fields are those of PreVote.
+    """
 
     term: Count
     last_index: Count
@@ -82,25 +88,25 @@ class Vote(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):
 
 
 class VoteReply(msgspec.Struct, frozen=True, array_like=True, tag=4, gc=False):
-    """Sent when the vote is durable."""
+    """The response to a Vote, sent once the vote is durable."""
 
     term: Count
     granted: bool
 
 
 class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """AppendEntries and heartbeat.
+    """AppendEntries, also used as the heartbeat.
 
-    prev_*: the position that the entries follow; the digest shows that both logs are the same up to there.
+    prev_*: the position before the entries; the digest proves that both logs are identical up to there.
     commit: the leader's commit index.
-    stamp: rises with every round; echoed in the reply, which then proves contact and leadership as of that round.
-    trim: the highest index that every member has durably.
-    quorum_age_ms: since the leader knew itself to be in contact with a quorum.
-    sample, agreed: the leader's state at an index that it has applied; the latest state that a majority has.
-    contacts: while the leader does not know the follower's log: the members and their cluster addresses, so that a
-        node whose own log does not name the leader yet can answer it.
-    owed: the follower acknowledged entries up to here, and its disk has forgotten some: until it has them again, it may
-        give no vote. 0 otherwise.
+    stamp: increases with every round. The response echoes it, which confirms contact and leadership as of that round.
+    trim: the highest index that is durable on every member.
+    quorum_age_ms: the time since the leader's last confirmed contact with a quorum.
+    sample, agreed: the leader's state digest at an applied index, and the latest digest on which a majority agrees.
+    contacts: while the leader is probing, the members and their cluster addresses, so that a node whose log does not
+        list the leader yet can respond.
+    owed: if not 0, the follower lost entries that it acknowledged up to this index, and must not vote until it has them
+        again.
     """
 
     term: Count
@@ -119,15 +125,15 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False):
-    """Sent when everything it claims is durable.
+    """The response to an Append, sent once everything that it acknowledges is durable.
 
-    accepted: the log equals the leader's up to `index`. Otherwise `rejected` repeats the index that did not match and
-    `index` is where the leader should try next. state: the sender's, at the index of a sample.
-    votes_held_ms: for how long the sender gives no vote after it received what this answers, nor after a restart; 0
-    from a
-        version that does not keep to that.
-    owes: what the leader said that is owed, while the sender gives no vote because of it.
-    low_on_room: the sender's disk is below its reserve.
+    accepted: the log matches the leader's up to `index`. Otherwise `rejected` is the index that did not match, and
+        `index` is the next index that the leader should try.
+    state: the sender's state digest at a sampled index.
+    votes_held_ms: how long the sender withholds its vote after receiving the Append, and after a restart; 0 from a
+        version that makes no such promise.
+    owes: the `owed` index that the sender has recorded, while it does not vote for that reason.
+    low_on_room: the sender's free disk space is below its reserve.
     """
 
     term: Count
@@ -143,7 +149,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
 
 
 class Commit(msgspec.Struct, frozen=True, array_like=True, tag=7, gc=False):
-    """The entry at (`index`, `index_term`) is committed. Not answered."""
+    """The entry at (`index`, `index_term`) is committed. There is no response."""
 
     term: Count
     index: Count
@@ -151,15 +157,16 @@ class Commit(msgspec.Struct, frozen=True, array_like=True, tag=7, gc=False):
 
 
 class TimeoutNow(msgspec.Struct, frozen=True, array_like=True, tag=8, gc=False):
-    """The leader asks the receiver to campaign at once (Raft thesis 3.10)."""
+    """The leader tells the receiver to start an election immediately (Raft thesis 3.10)."""
 
     term: Count
 
 
 class ReadIndex(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False):
-    """A follower asks how far it must have applied to read (Raft thesis 6.4). One question for many reads.
+    """A follower's request for the index that it must apply before reading (Raft thesis 6.4), shared by many reads.
 
-    round: a quorum is to be asked for it, even under a lease: the answer shows contact.
+    question: the request id.
+    round: the leader must confirm with a quorum even under a lease, so that the response proves quorum contact.
     """
 
     term: Count
@@ -168,7 +175,7 @@ class ReadIndex(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False):
 
 
 class ReadIndexReply(msgspec.Struct, frozen=True, array_like=True, tag=10, gc=False):
-    """`index` is None when the sender does not lead."""
+    """The response to a ReadIndex. `index` is None if the sender is not the leader."""
 
     term: Count
     question: Count
@@ -176,11 +183,12 @@ class ReadIndexReply(msgspec.Struct, frozen=True, array_like=True, tag=10, gc=Fa
 
 
 class SnapshotOffer(msgspec.Struct, frozen=True, array_like=True, tag=20):
-    """The leader has a snapshot for a member that needs trimmed entries. Sent again, with the next `attempt`, whenever
-    the transfer makes no progress; the answer says where to go on.
+    """The leader offers a snapshot to a member that needs compacted entries.
 
-    at, members, state_digest: the state's position, the configuration in effect there and what the state amounts to.
-    files: names and sizes; the snapshot is their contents, one behind the other.
+    The offer is repeated with the next `attempt` whenever the transfer stalls; the response says where to resume.
+
+    at, members, state_digest: the state's position, and the configuration and state digest at that position.
+    files: names and sizes; the snapshot is the concatenation of their contents.
     """
 
     term: Count
@@ -193,8 +201,11 @@ class SnapshotOffer(msgspec.Struct, frozen=True, array_like=True, tag=20):
 
 
 class SnapshotChunk(msgspec.Struct, frozen=True, array_like=True, tag=21, gc=False):
-    """A part of the snapshot. check: CRC-32 of offset and data. digest: with the last part, the SHA-256 over names,
-    sizes and contents of all files; empty otherwise."""
+    """A chunk of a snapshot.
+
+    check: CRC-32 of the offset and the data.
+    digest: in the last chunk, the SHA-256 over the names, sizes and contents of all files; otherwise empty.
+    """
 
     term: Count
     id: SnapshotId
@@ -205,7 +216,7 @@ class SnapshotChunk(msgspec.Struct, frozen=True, array_like=True, tag=21, gc=Fal
 
 
 class SnapshotProgress(msgspec.Struct, frozen=True, array_like=True, tag=22, gc=False):
-    """How much of the snapshot the member has. attempt: of the latest offer it has seen."""
+    """How many bytes of the snapshot the member has. `attempt` identifies the latest offer that it has seen."""
 
     term: Count
     id: SnapshotId
@@ -234,18 +245,18 @@ _DECODER = msgspec.msgpack.Decoder(Message)
 
 
 def encode(message: Message) -> bytes:
-    """A message as it travels."""
+    """Encode a message for the wire."""
     return _ENCODER.encode(message)
 
 
 def decode(payload: bytes) -> Message:
-    """A received message. Raises MalformedMessage."""
+    """Decode a received message. Raises MalformedMessage."""
     if len(payload) > MESSAGE_BYTES_MAX:
         raise MalformedMessage(f"a message of {len(payload)} bytes; at most {MESSAGE_BYTES_MAX} allowed")
     try:
         message: Message = _DECODER.decode(payload)
     except MALFORMED as error:
-        raise MalformedMessage("bytes that are no Raft message") from error
+        raise MalformedMessage("the payload is not a valid Raft message") from error
     if isinstance(message, Append):
         _check_entries(message)
     return message
@@ -256,5 +267,5 @@ def _check_entries(message: Append) -> None:
     for entry in message.entries:
         index += 1
         if entry.index != index or not term <= entry.term <= message.term:
-            raise MalformedMessage("an AppendEntries whose entries do not follow each other")
+            raise MalformedMessage("the entries of an AppendEntries message are not consecutive")
         term = entry.term

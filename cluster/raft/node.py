@@ -1,4 +1,4 @@
-"""One member of the cluster as the rest of its node sees it: proposals, reads, members. `driver.py` runs it."""
+"""The consensus API for the rest of the node: proposals, reads and membership. `driver.py` runs the machine."""
 
 from __future__ import annotations
 
@@ -50,13 +50,13 @@ T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 
 _APART = (
-    "the peer belongs to a membership that was recovered from a lost quorum without this node, and this node to one "
-    "that is alive: there are two clusters. See docs/operations/quorum-recovery.md"
+    "the peer was recovered from quorum loss without this node, but this node's cluster is still working:"
+    " there are now two clusters. See docs/operations/quorum-recovery.md"
 )
 
 
 class RaftNode(RaftDriver):
-    """One member of the cluster: `Consensus`. Arguments: see RaftDriver."""
+    """One cluster member. Implements `Consensus`, which documents the methods; takes the arguments of RaftDriver."""
 
     amend: Callable[[Batch], Batch] | None = None
     """Called with each batch before it is proposed, to add writes that must be atomic with it."""
@@ -64,7 +64,6 @@ class RaftNode(RaftDriver):
     # Consensus
 
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
-        """See Consensus."""
         machine = self._running()
         if settled_at is not None and settled_at != machine.moment:
             return Conflicted(b"")
@@ -76,33 +75,26 @@ class RaftNode(RaftDriver):
         return await self._within(future, timeout_s, proposal.abandon)
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
-        """See Consensus."""
         return None if self._machine is None else self._machine.settled(keys)
 
     def current(self) -> bool:
-        """See Consensus."""
         return self._machine is not None and self._machine.current()
 
     def is_member(self) -> bool:
-        """See Consensus."""
         machine = self._machine
         return machine is not None and machine.node_id in machine.log.configurations.peers
 
     def leader_id(self) -> str:
-        """See Consensus."""
         return "" if self._machine is None else self._machine.leader_id
 
     def leads(self) -> bool:
-        """See Consensus."""
         return self._machine is not None and self._machine.leadership is not None
 
     def reign(self) -> int:
-        """See Consensus."""
         machine = self._machine
         return machine.term if machine is not None and machine.ready else 0
 
     async def read_barrier(self, *, timeout_s: float) -> int:
-        """See Consensus."""
         machine = self._running()
         if machine.current():
             return machine.machine.last_revision
@@ -112,7 +104,7 @@ class RaftNode(RaftDriver):
         return index + machine.machine.ahead
 
     async def _within(self, future: asyncio.Future[T], timeout_s: float, give_up: Callable[[], None]) -> T:
-        """Wait for the future; `give_up` settles it when the time is up or the waiter is cancelled."""
+        """Wait for the future. `give_up` resolves it on timeout or when the waiter is cancelled."""
         self._alarms.set(give_up, self._loop.time() + timeout_s)
         try:
             return await future
@@ -123,64 +115,58 @@ class RaftNode(RaftDriver):
             self._alarms.clear(give_up)
 
     async def get(self, key: bytes) -> Record | None:
-        """See Consensus."""
         record = self._running().machine.get(key)
         if record is not None and len(record.value) > LARGE_RECORD_BYTES:
             await asyncio.sleep(0)
         return record
 
     async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """See Consensus."""
         return self._running().machine.values(keys)
 
     @property
     def state(self) -> StateMachine:
-        """The applied state, to be read at once."""
+        """The applied state, for synchronous reads."""
         return self._running().machine
 
     @property
     def cluster_time_ms(self) -> int:
-        """See ConsensusStatus, of this moment; 0 while this node does not lead."""
+        """The current cluster time (see ConsensusStatus), or 0 if this node is not the leader."""
         return self._running().log.stamp()
 
     async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
-        """See Consensus."""
         self._running()
         return children(self._state.store, DATA, prefix, after, limit)
 
     async def scan(self, after: bytes, limit: int) -> list[tuple[bytes, Record]]:
-        """See Consensus."""
         return self._running().machine.scan(after, limit)
 
     async def duplicate_of(self, request_key: bytes) -> bytes | None:
-        """See Consensus."""
         return self._running().machine.duplicate_of(request_key)
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """See Consensus."""
         self._listeners.append(listener)
         return lambda: _remove(self._listeners, listener)
 
     def on_entries(self, listener: EntryListener | None) -> None:
-        """Have one listener called with all that is applied, entry by entry; None for nobody."""
+        """Set the single listener that receives every applied entry, or remove it with None."""
         self._entry_listener = listener
         if self._machine is not None:
             self._machine.on_entries = listener
 
     def on_role_change(self, listener: RoleListener) -> Callable[[], None]:
-        """See Consensus."""
         self._role_listeners.append(listener)
         return lambda: _remove(self._role_listeners, listener)
 
     def on_replaced(self, listener: Callable[[bool], None]) -> None:
-        """Have a listener called whenever the whole state was replaced, by a restore or by a member's snapshot, before
-        anybody can read the new one. It is called with whether the cluster's keys are others than before."""
+        """Register a listener that is called when a restore or a snapshot replaces the whole state, before the new
+        state can be read. Its argument is whether the cluster's keys were replaced too.
+        """
         self._replaced_listeners.append(listener)
 
     # Snapshot files
 
     async def copy_state(self) -> CopiedState:
-        """A copy of the state as it stands on this node. Raises Conflict while another one is being made."""
+        """Return a copy of this node's current state. Raise Conflict while another copy is being created."""
         machine = self._running()
         future: asyncio.Future[CopiedState] = self._loop.create_future()
 
@@ -194,57 +180,59 @@ class RaftNode(RaftDriver):
         return await future
 
     def stage_content(self) -> Reception:
-        """A place beside the state to prepare a snapshot's content in. What was prepared before is given up."""
+        """Return a staging area for the content of a snapshot file, dropping any previously prepared content."""
         self._running().restores.drop()
         return self._state.stage()
 
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
-        """The content of a snapshot file is prepared: filled, synced, closed."""
+        """Register the staged content of a snapshot file, which must be complete, synced and closed."""
         machine = self._running()
         self._guarded(lambda: machine.prepare_content(sha256, content))
 
     def content_prepared(self, sha256: bytes) -> bool:
-        """Whether the content of a snapshot file is prepared."""
+        """Return whether the content of a snapshot file is prepared."""
         return self._running().restores.has(sha256)
 
     def give_up_content(self, sha256: bytes) -> Reception | None:
-        """The prepared content of a file that no restore needs, to be discarded before anything else is staged."""
+        """Release a file's prepared content if no restore needs it. The caller discards it before staging again."""
         restores = self._running().restores
         return restores.drop() if restores.has(sha256) and restores.wanted != sha256 else None
 
     def content_wanted(self) -> bytes:
-        """The SHA-256 of the file that this node waits for; empty when it waits for none."""
+        """Return the SHA-256 of the snapshot file that this node is waiting for, or empty bytes."""
         return self._running().restores.wanted
 
     def content_in_log(self, sha256: bytes) -> bool:
-        """Whether a member that follows this node's log may come to a restore of this content."""
+        """Return whether the log holds a RESTORE entry for this content, which a member may still have to apply."""
         log = self._running().log
         entries = log.between(log.base.index + 1, count=log.last_index, bytes_max=1 << 62)
         return any(entry.kind is Kind.RESTORE and decode(entry).sha256 == sha256 for entry in entries)
 
     async def restore(self, restoration: Restoration, *, timeout_s: float) -> int:
-        """Replace the state of the cluster by prepared content. Returns the log index at which it was replaced. Raises
-        NotLeader, Conflict or OutcomeUnknown."""
+        """Replace the cluster's state with prepared content, and return the log index of the restore.
+
+        Raises NotLeader, Conflict or OutcomeUnknown.
+        """
         future: asyncio.Future[int] = self._loop.create_future()
         self._running().restore(restoration, lambda result: settle(future, result))
         late = OutcomeUnknown(
-            "the restore was not confirmed in time and may still take effect; look before you repeat it"
+            "the restore was not confirmed in time and may still take effect; check the cluster's data before you retry"
         )
         return await self._within(future, timeout_s, lambda: settle(future, late))
 
     def accepts_unknown_peers(self) -> bool:
-        """Whether this node listens to Raft messages of nodes that its log does not name: while it has no contact with
-        a leader."""
+        """Return whether this node has no leader contact, and so accepts messages from nodes that its log does not
+        list.
+        """
         return self._machine is not None and self._fatal is None and self._machine.has_no_leader
 
     @property
     def lineage(self) -> bytes:
-        """Which recoveries this node's membership descends from; sent to every node that dials."""
+        """The recoveries that this node's configuration descends from; sent to every peer that connects."""
         return b"" if self._machine is None else self._machine.log.configurations.current.lineage
 
     def judge(self, peer: str, lineage: bytes) -> bool:
-        """Whether this node may speak to a peer that it has dialled. Ends the node when the peer shows that it was
-        given up in a recovery."""
+        """Return whether this node may talk to a dialled peer. Stop the node if the peer's lineage excludes it."""
         machine = self._machine
         if machine is None or self._ended:
             return False
@@ -272,30 +260,27 @@ class RaftNode(RaftDriver):
         else:
             self._fail(
                 Diverged(
-                    "the cluster was recovered from a lost quorum without this node, which is no member any more. Move "
-                    "its data folder away, set initial_members: [], start it, and join it as a new node"
+                    "the cluster was recovered from a lost quorum without this node, which is no longer a"
+                    " member. Move its data directory aside, set initial_members: [], start it, and join it"
+                    " as a new node"
                 )
             )
 
     def set_eligible(self, *, eligible: bool) -> None:
-        """See Consensus."""
         self._eligible = eligible
         if self._machine is not None:
             self._machine.set_eligible(eligible=eligible)
 
     def set_low_on_room(self, *, low: bool) -> None:
-        """See Consensus."""
         self._low_on_room = low
         if self._machine is not None:
             self._machine.low_on_room = low
 
     def low_on_room(self) -> frozenset[str]:
-        """See Consensus."""
         leadership = None if self._machine is None else self._machine.leadership
         return frozenset() if leadership is None else leadership.low_on_room()
 
     async def transfer_leadership(self, target: str = "", *, timeout_s: float) -> str:
-        """See Consensus."""
         machine = self._running()
         if machine.leadership is None:
             raise not_leader(machine.leader_id)
@@ -307,7 +292,9 @@ class RaftNode(RaftDriver):
         if chosen == machine.node_id:
             return chosen
         if chosen not in successors:
-            raise FailedPrecondition("no voter is connected and has caught up, so leadership cannot be handed over")
+            raise FailedPrecondition(
+                "leadership cannot be transferred: no suitable voter is connected and has caught up"
+            )
         future: asyncio.Future[str] = self._loop.create_future()
 
         def look(status: ConsensusStatus) -> None:
@@ -325,14 +312,16 @@ class RaftNode(RaftDriver):
             unsubscribe()
 
     async def add_member(self, member: Member, *, timeout_s: float) -> int:
-        """See Consensus. The member joins as a learner; one with `voter` set is promoted when it has caught up.
-        It is sent a snapshot when the log no longer reaches back to its beginning."""
+        """Add a member as a learner. If `voter` is set, it is promoted once it has caught up.
+
+        The member receives a snapshot if the log has been compacted.
+        """
 
         def change(configuration: Configuration) -> Configuration:
             if configuration.member(member.node_id) is not None:
-                raise AlreadyExists("a member of this node id exists; remove it first or choose another id")
+                raise AlreadyExists("a member with this node id already exists; remove it first or choose another id")
             if len(configuration.members) >= membership.MEMBERS_MAX:
-                raise FailedPrecondition(f"the cluster has {membership.MEMBERS_MAX} members, which is the most it can")
+                raise FailedPrecondition(f"the cluster already has the maximum of {membership.MEMBERS_MAX} members")
             return configuration.with_learner(member)
 
         if not (member.node_id and member.cluster_address):
@@ -340,45 +329,47 @@ class RaftNode(RaftDriver):
         return await self._change_members(change, timeout_s)
 
     async def remove_member(self, node_id: str, *, force: bool = False, timeout_s: float) -> int:
-        """See Consensus. The leader may remove itself; it steps down when that is committed."""
+        """Remove a member. The leader may remove itself, and steps down once the change is committed."""
 
         def change(configuration: Configuration) -> Configuration:
             if configuration.member(node_id) is None:
                 raise NotFound("no member has this node id; see the list of peers")
             if configuration.voters == (node_id,):
-                raise FailedPrecondition("this is the last voter; a cluster cannot do without")
+                raise FailedPrecondition("the last voter cannot be removed or demoted; add another voter first")
             return configuration.without(node_id)
 
         return await self._change_members(change, timeout_s, force=force)
 
     async def set_voter(self, node_id: str, *, voter: bool, timeout_s: float) -> int:
-        """Have a member vote, once it has caught up, or vote no more. Returns and raises as `remove_member`."""
+        """Demote a member, or promote it once it has caught up. Returns and raises like `remove_member`."""
 
         def change(configuration: Configuration) -> Configuration:
             if configuration.member(node_id) is None:
                 raise NotFound("no member has this node id; see the list of peers")
             if not voter and configuration.voters == (node_id,):
-                raise FailedPrecondition("this is the last voter; a cluster cannot do without")
+                raise FailedPrecondition("the last voter cannot be removed or demoted; add another voter first")
             return configuration.with_vote(node_id, voter=voter)
 
         return await self._change_members(change, timeout_s)
 
     def autopilot_state(self) -> AutopilotState:
-        """The members' health, as this leader sees it. Raises NotLeader."""
+        """Return the leader's view of the members' health. Raises NotLeader."""
         machine = self._running()
         if machine.leadership is None:
             raise not_leader(machine.leader_id)
         return machine.piloting.state(machine.leadership)
 
     def autopilot_config(self) -> AutopilotConfig:
-        """What autopilot may do."""
+        """Return the autopilot configuration."""
         return self._running().piloting.config
 
     async def set_autopilot(
         self, change: Callable[[AutopilotConfig], AutopilotConfig], *, timeout_s: float
     ) -> AutopilotConfig:
-        """Change what autopilot may do; it is replicated as the membership is. Raises InvalidArgument, and as
-        `add_member`."""
+        """Change the autopilot configuration, which is replicated with the membership.
+
+        Raises InvalidArgument and the errors of `add_member`.
+        """
         config = checked(change(self.autopilot_config()))
         await self._change_members(
             lambda configuration: msgspec.structs.replace(configuration, autopilot=config), timeout_s
@@ -390,17 +381,20 @@ class RaftNode(RaftDriver):
     ) -> int:
         future: asyncio.Future[int] = self._loop.create_future()
         self._running().change_members(change, lambda result: settle(future, result), force=force)
-        late = OutcomeUnknown("the membership change was not confirmed in time; look at the list of peers")
+        late = OutcomeUnknown(
+            "the membership change was not confirmed in time and may still take effect; check the list of peers"
+        )
         return await self._within(future, timeout_s, lambda: settle(future, late))
 
 
 def _late_transfer(leadership: Leadership | None) -> HoldfastError:
-    """The error for a transfer that was not seen to end in time. Once the successor was asked, it may still come."""
+    """Return the error for a transfer that timed out. After TimeoutNow was sent, the transfer may still happen."""
     if leadership is None or leadership.successor_was_asked:
         return OutcomeUnknown(
-            "leadership was not seen to change hands in time, and may still do so; look who leads before you try again"
+            "the leadership transfer was not confirmed in time and may still happen; check which node is the"
+            " leader before you retry"
         )
-    return Unavailable("leadership was not handed over in time: the successor did not catch up; try again")
+    return Unavailable("the leadership transfer timed out: the target did not catch up; try again")
 
 
 def _remove(listeners: list[T], listener: T) -> None:

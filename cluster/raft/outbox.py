@@ -1,7 +1,7 @@
-"""What may leave only when the log is durable, and the one worker that makes it so.
+"""Messages that may be sent only after the log is durable, and the scheduling of the syncs.
 
-Votes, acknowledgements and vote requests are posted here. `flush` starts a sync when there is something to write and
-none is running; what was posted before it leaves after it. Everything posted meanwhile waits for the next one.
+Votes, vote requests and acknowledgements are posted here. `flush` starts a sync if there are unwritten changes and no
+sync is running. Messages posted before a sync starts are sent when it finishes; later ones wait for the next sync.
 """
 
 from __future__ import annotations
@@ -14,19 +14,20 @@ from holdfast.cluster.raft.messages import AppendReply, Message
 Job = Callable[[], None]
 OnJobDone = Callable[[BaseException | None], None]
 RunJob = Callable[[Job, OnJobDone], None]
-"""Run a blocking job in the worker, one after another, and report on the event-loop thread how it ended."""
+"""Runs a blocking job in the worker, in order, and reports the result on the event loop thread."""
 
 
 WAITING_MAX = 128
-"""How many messages may wait before those go that say nothing more."""
+"""The number of waiting messages above which redundant ones are dropped."""
 
 
 class Outbox:
-    """Messages in the order in which they were posted.
+    """A FIFO queue of messages that wait for a sync.
 
-    deliver: sends a message to a member (or to this node itself). on_synced: called after each sync.
-    on_failure: called when a sync failed; nothing of what waited leaves.
-    last_sync_s: how long the latest sync took; 0 before the first.
+    deliver: sends a message to a member, which may be this node.
+    on_synced: called after each sync.
+    on_failure: called if a sync fails; no waiting message is then sent.
+    last_sync_s: the duration of the latest sync; 0 before the first.
     """
 
     def __init__(
@@ -52,7 +53,7 @@ class Outbox:
         self._failed = False
 
     def post(self, node_id: str, message: Message) -> None:
-        """Deliver the message once everything the journal holds now is durable."""
+        """Deliver the message once the journal's current content is durable."""
         self._waiting.append((node_id, message))
         if len(self._waiting) > WAITING_MAX:
             self._waiting = self._still_of_use()
@@ -63,11 +64,11 @@ class Outbox:
         return not self._syncing and (bool(self._waiting) or self._journal.dirty)
 
     def busy_s(self, now_s: float) -> float:
-        """For how long the sync under way has been so; 0 when there is none."""
+        """Return how long the current sync has been running, or 0 if none is."""
         return now_s - self._sync_began_s if self._syncing else 0.0
 
     def flush(self) -> None:
-        """Start a sync if one is due, or release what needs none."""
+        """Start a sync if one is due, or send the messages that need none."""
         if self._syncing or self._failed:
             return
         if not self._journal.dirty:
@@ -97,11 +98,14 @@ class Outbox:
         self._on_synced()
 
     def _still_of_use(self) -> list[tuple[str, Message]]:
-        """While a disk hangs, every heartbeat adds an acknowledgement. One goes when a later one to the same member
-        acknowledges as much. What belongs to an earlier term would not leave."""
+        """Return the waiting messages without the redundant ones.
+
+        While a disk hangs, every heartbeat adds an acknowledgement. An acknowledgement is redundant if a later one to
+        the same member covers it. Messages of an earlier term would never be sent.
+        """
         term = self._journal.getCurrentTerm()
         reported: dict[tuple[str, bool, int], int] = {}
-        kept: list[tuple[str, Message]] = []
+        remaining: list[tuple[str, Message]] = []
         for node_id, message in reversed(self._waiting):
             if message.term < term:
                 continue
@@ -110,11 +114,11 @@ class Outbox:
                 if message.index <= reported.get(kind, -1):
                     continue
                 reported[kind] = message.index
-            kept.append((node_id, message))
-        return kept[::-1]
+            remaining.append((node_id, message))
+        return remaining[::-1]
 
     def _release(self, leaving: list[tuple[str, Message]]) -> None:
         for node_id, message in leaving:
-            # A promise of an earlier term is worth nothing once a later term was adopted.
+            # A message of an earlier term is obsolete once a later term has been adopted.
             if message.term >= self._journal.getCurrentTerm():
                 self._deliver(node_id, message)

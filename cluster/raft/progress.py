@@ -1,7 +1,7 @@
-"""What a leader knows of one follower's log (the Progress of etcd's raft).
+"""The leader's view of one follower's log (Progress in etcd's raft).
 
-PROBE: the match point is not known; one empty AppendEntries at a time looks for it.
-PIPELINE: it is known; entries are sent ahead of the acknowledgements, inside a window.
+PROBE: the match index is unknown; the leader searches for it with one empty AppendEntries at a time.
+PIPELINE: the match index is known; entries are sent ahead of the acknowledgements, within a window.
 """
 
 from __future__ import annotations
@@ -20,20 +20,21 @@ class Mode(enum.Enum):
 
 @dataclass
 class Progress:
-    """One follower, as its leader sees it in this term.
+    """A follower's progress in the leader's current term.
 
-    match: the highest index known to be durable there and equal to the leader's log. Falls only when its disk has
-        forgotten what it had.
-    next: the next index to send; always above match.
-    stamp: the latest round it has echoed. contact_s: the leader's clock when that round was sent.
-    lease_until_s: until when, by the leader's clock, it votes for nobody else.
-    lost_entries: it has answered that it misses entries which it had acknowledged: its disk was replaced, or went back
-        to an earlier state. It is sent nothing until it knows that it may give no vote.
-    owed: up to where it had acknowledged entries then. forgot_stamp: the round that showed it; acknowledgements of
-        earlier ones report what the disk has forgotten.
-    needs_snapshot: it needs entries that the leader has trimmed.
-    round_end, round_began_s: of a learner's round of catching up (Raft thesis 4.2.1): the leader's commit index at the
-        beginning, and when that was; None before the first.
+    match: the highest index known to be durable on the follower and to match the leader's log. It decreases only if the
+        follower's disk loses entries.
+    next: the next index to send; always greater than `match`.
+    stamp: the latest round that the follower acknowledged.
+    contact_s: when that round was sent, on the leader's clock.
+    lease_until_s: until when, on the leader's clock, the follower votes for no other node.
+    lost_entries: the follower lacks entries that it acknowledged, because its disk was replaced or rolled back. It
+        receives no entries until it has recorded that it must not vote.
+    owed: the index up to which it had acknowledged entries before that loss.
+    forgot_stamp: the round that revealed the loss; acknowledgements of earlier rounds are ignored.
+    needs_snapshot: the follower needs entries that the leader has compacted.
+    round_end, round_began_s: the leader's commit index (None before the first round) and the time at the start of a
+        learner's catch-up round (Raft thesis 4.2.1).
     """
 
     next: int
@@ -56,16 +57,16 @@ class Progress:
     _in_flight_bytes: int = 0
 
     def is_present(self, index: int, heard_s: float) -> bool:
-        """Whether it was in contact since `heard_s` and has the log up to `index`, and all that it ever had."""
+        """Return whether the follower had contact since `heard_s`, has the log up to `index` and has lost nothing."""
         return self.connected and self.contact_s >= heard_s and self.match >= index and self.is_whole
 
     @property
     def is_whole(self) -> bool:
-        """Whether it has all that it acknowledged in this term."""
+        """Whether the follower has every entry that it acknowledged in this term."""
         return self.match >= self.owed and not self.lost_entries
 
     def has_room(self, *, window_bytes: int, window_messages: int) -> bool:
-        """Whether entries may be sent now."""
+        """Return whether entries may be sent now."""
         return (
             self.mode is Mode.PIPELINE
             and self._in_flight_bytes < window_bytes
@@ -73,17 +74,19 @@ class Progress:
         )
 
     def sent(self, last_index: int, size_bytes: int) -> None:
-        """Entries up to `last_index` have left."""
+        """Record that entries up to `last_index` were sent."""
         assert self.mode is Mode.PIPELINE, "entries are sent only when the match point is known"
         self.next = last_index + 1
         self._in_flight.append((last_index, size_bytes))
         self._in_flight_bytes += size_bytes
 
     def acknowledged(self, index: int, latest_stamp: int) -> None:
-        """The follower's log equals the leader's up to `index`, durably. latest_stamp: of the latest round that has
-        begun. What a later one sends leaves when the follower has `index` for good."""
+        """Record that the follower durably has the leader's log up to `index`.
+
+        latest_stamp: the latest round that has started. Any later round is sent after `index` became durable there.
+        """
         if self.lost_entries and index >= self.owed:
-            self.lost_entries = False  # messages had overtaken each other
+            self.lost_entries = False  # the messages were only reordered
         if index > self.match:
             self._match_stamp = latest_stamp
         self.match = max(self.match, index)
@@ -94,9 +97,11 @@ class Progress:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
 
     def kept_up(self, commit: int, now_s: float, *, within_s: float) -> bool:
-        """Whether a round of catching up has just ended and took at most `within_s`. Rounds follow each other, and the
-        first begins with the first call. Being at the commit index itself is not asked for: under steady load a member
-        that is slower than the quorum never is."""
+        """Return whether a catch-up round has just finished and took at most `within_s`.
+
+        Rounds are consecutive, and the first call starts the first. The member does not have to reach the current
+        commit index: under steady load, a member that is slower than the quorum never does.
+        """
         if self.round_end is None:
             self.round_end, self.round_began_s = commit, now_s
         if self.match < self.round_end:
@@ -106,9 +111,11 @@ class Progress:
         return quick
 
     def rejected(self, index: int, hint: int, stamp: int) -> None:
-        """The follower's log does not match at `index`; it proposes to try from `hint`. That it misses what it had is
-        trusted in an answer to a round that began after its acknowledgement had come: anything earlier may have
-        overtaken on the way what it acknowledged."""
+        """Record that the follower's log does not match at `index`, and retry from `hint`.
+
+        A rejection proves that acknowledged entries were lost only if its round started after the acknowledgement
+        arrived. An earlier message may have overtaken those entries.
+        """
         if index <= self.match:
             if stamp > self._match_stamp:
                 self.lost_entries, self.forgot_stamp = True, stamp
@@ -118,15 +125,16 @@ class Progress:
         self._restart()
 
     def gives_no_vote(self, owes: int, hint: int) -> None:
-        """The follower has noted, durably, that it owes the log up to `owes` (0: nothing). It is filled from `hint` on,
-        like a new one."""
+        """Handle a follower's durable confirmation that it will not vote before it reaches `owes` (0: no confirmation).
+        Replication then restarts from `hint`, as for a new member.
+        """
         if self.lost_entries and owes >= self.owed:
             self.lost_entries = False
             self.match, self.next = 0, max(1, min(hint, self.next))
             self._restart()
 
     def reset(self) -> None:
-        """A session began or broke: what was in flight may be lost."""
+        """Return to probing after a session opened or closed, because messages in flight may be lost."""
         self.next = self.match + 1 if self.match else self.next
         self._restart()
 

@@ -1,6 +1,6 @@
-"""Batches on their way into the log: a bounded queue, group commit, and who waits for what.
+"""Pending proposals: a bounded queue, group commit and the waiters.
 
-A proposal is *queued* (nothing has happened), then *appended* (it may take effect), then *resolved*, exactly once.
+A proposal is *queued* (no effect yet), then *appended* (it may take effect), then *resolved* exactly once.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ OnDone = Callable[[Outcome | HoldfastError], None]
 
 
 class Proposal:
-    """One encoded batch and who waits for it. writes: the keys that it writes. taken: it has left the queue for the
-    log."""
+    """An encoded batch and its waiter. `writes` lists the keys it writes; `taken` is set when it leaves the queue."""
 
     __slots__ = ("_on_done", "abandoned", "encoded", "taken", "writes")
 
@@ -35,24 +34,24 @@ class Proposal:
             on_done(result)
 
     def abandon(self) -> None:
-        """The waiter's time is up. A proposal that is still queued is never appended, and its waiter learns so."""
+        """Fail the waiter on timeout. A proposal that is still queued is never appended, and the error says so."""
         self.abandoned = True
         if self.taken:
             self.resolve(OutcomeUnknown("the write was not confirmed in time; retry it with the same request id"))
         else:
-            self.resolve(Overloaded("the write was not taken in time; nothing was changed; back off and try again"))
+            self.resolve(Overloaded("the write timed out in the queue; nothing was changed; back off and try again"))
 
 
 def not_leader(leader_id: str) -> NotLeader:
-    """The error for a proposal that was not appended."""
+    """Return the error for a proposal that was not appended."""
     return NotLeader(
-        "this node does not lead the cluster; nothing was changed; ask the leader",
+        "this node is not the leader; nothing was changed; send the request to the leader",
         details={"leader_id": leader_id} if leader_id else {},
     )
 
 
 def outcome_unknown() -> OutcomeUnknown:
-    """The error for a proposal whose fate this node no longer knows."""
+    """Return the error for a proposal whose outcome this node cannot know."""
     return OutcomeUnknown(
         "leadership was lost while the write was being replicated; it may or may not take effect; "
         "retry it with the same request id"
@@ -75,17 +74,18 @@ class Proposals:
         self.uncommitted_bytes = 0
         self._being_written: Counter[bytes] = Counter()
         self.added = 0
-        """How many proposals there ever were."""
+        """The total number of proposals added."""
 
     @property
     def queued(self) -> int:
-        """Proposals that wait to be appended."""
+        """The number of proposals waiting to be appended."""
         return len(self._queue)
 
     @property
     def due(self) -> bool:
-        """Whether there is a group to append now. While others are on their way it grows, unless it is full: an entry
-        costs every node the same, however many share it."""
+        """Whether a group should be appended now. While other groups are in flight, a group grows until it is full,
+        because an entry costs each node the same however many batches share it.
+        """
         return bool(self._queue) and (
             len(self._appended) < self._groups_in_flight
             or len(self._queue) >= self._group_count
@@ -93,15 +93,14 @@ class Proposals:
         )
 
     def write_any(self, keys: Iterable[bytes]) -> bool:
-        """Whether a batch that is queued, or appended and not yet applied, writes one of the keys. One whose waiter was
-        answered that its outcome is unknown counts, too."""
+        """Return whether a queued or unapplied batch writes any of the keys, even if its waiter has timed out."""
         return not self._being_written.keys().isdisjoint(keys)
 
     def add(self, encoded: bytes, on_done: OnDone, writes: Sequence[bytes] = ()) -> Proposal:
         """Queue a batch that writes some keys. Raises Overloaded when the queue is full."""
         full = self._queue_bytes + len(encoded) > self._queue_bytes_max and self._queue
         if len(self._queue) >= self._queue_count or full:
-            raise Overloaded("the queue of writes is full; nothing was changed; back off and try again")
+            raise Overloaded("the write queue is full; nothing was changed; back off and try again")
         proposal = Proposal(encoded, on_done, writes)
         self.added += 1
         for key in writes:
@@ -111,7 +110,7 @@ class Proposals:
         return proposal
 
     def take_group(self) -> list[Proposal]:
-        """The next proposals that fit in one entry; empty when none is queued."""
+        """Dequeue the next proposals that fit in one entry."""
         group: list[Proposal] = []
         size = 0
         while self._queue and len(group) < self._group_count:
@@ -129,14 +128,14 @@ class Proposals:
         return group
 
     def appended(self, index: int, term: int, group: Sequence[Proposal]) -> None:
-        """The group became the entry at (`index`, `term`)."""
+        """Record that the group was appended as the entry at (`index`, `term`)."""
         size = sum(len(proposal.encoded) for proposal in group)
         self._appended[index] = (term, group)
         self._appended_bytes[index] = size
         self.uncommitted_bytes += size
 
     def applied(self, index: int, term: int, outcomes: Sequence[Outcome]) -> None:
-        """The entry at (`index`, `term`) was applied."""
+        """Resolve the proposals of the applied entry at (`index`, `term`)."""
         appended_term, group = self._appended.pop(index, (0, ()))
         self.uncommitted_bytes -= self._appended_bytes.pop(index, 0)
         for proposal in group:
@@ -152,7 +151,7 @@ class Proposals:
             proposal.resolve(outcome)
 
     def _written(self, proposal: Proposal) -> None:
-        """The batch was applied, or never will be."""
+        """Stop tracking the keys of a batch that was applied or never will be."""
         for key in proposal.writes:
             if self._being_written[key] == 1:
                 del self._being_written[key]
@@ -160,15 +159,15 @@ class Proposals:
                 self._being_written[key] -= 1
 
     def leadership_lost(self, leader_id: str) -> None:
-        """What is queued was not appended; what was appended may take effect under another leader."""
+        """Fail all proposals. Queued ones had no effect; appended ones may take effect under another leader."""
         self.fail(queued=lambda: not_leader(leader_id), appended=outcome_unknown)
 
     def fail(self, *, queued: Callable[[], HoldfastError], appended: Callable[[], HoldfastError]) -> None:
-        """Resolve everything."""
+        """Fail all waiters."""
         waiting, self._queue, self._queue_bytes = self._queue, deque(), 0
         entries, self._appended, self._appended_bytes = self._appended, {}, {}
         self.uncommitted_bytes = 0
-        self._being_written.clear()  # what may still be applied has been when this node is ready to lead again
+        self._being_written.clear()  # anything that still commits is applied before this node is a ready leader again
         for _, group in entries.values():
             for proposal in group:
                 proposal.resolve(appended())

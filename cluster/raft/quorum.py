@@ -1,4 +1,4 @@
-"""Majorities. Commit index, contact and read rounds are all the same question: what has a majority reached?"""
+"""Majority calculations, shared by the commit index, quorum contact and read rounds."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ Number = TypeVar("Number", int, float)
 
 
 def is_majority(count: int, voters: int) -> bool:
-    """Whether `count` of `voters` is a majority. No voters have no majority."""
+    """Return whether `count` is a majority of `voters`. An empty set of voters has no majority."""
     return 2 * count > voters
 
 
 def reached_by_majority(values: Sequence[Number]) -> Number:
-    """The largest value that a majority of the voters has reached; one value for each voter, at least one."""
+    """Return the largest value that a majority has reached, given one value per voter and at least one voter."""
     assert values, "a majority needs voters"
     return sorted(values, reverse=True)[len(values) // 2]

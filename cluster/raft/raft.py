@@ -1,9 +1,12 @@
-"""The consensus machine of one node: pysyncobj's SyncObj with every safety-relevant step replaced.
+"""The Raft algorithm for one node: pysyncobj's SyncObj with every safety-relevant step replaced.
 
-Inputs are calls, messages and the time; outputs go through the transport, the journal, the state machine and callbacks.
-No I/O but the stores' own, no thread, no timer: a driver (`node.py`, or the simulator) calls `doTick` soon after `wake`
-was called, and at `due_s` at the latest. Anything that raises Fatal leaves the machine unusable; the driver stops the
-node.
+The inputs are calls, messages and the time; the outputs go to the transport, the journal, the state machine and
+callbacks. The class has no thread or timer, and does no I/O except through its stores. A driver (`driver.py` or the
+simulator) calls `doTick` soon after `wake` is called, and at `due_s` at the latest. After a Fatal the instance is
+unusable, and the driver stops the node.
+
+The sections of `Raft` are: inputs, status, the tick, membership, sessions, sending, elections, follower, leader, and
+applying committed entries.
 """
 
 from __future__ import annotations
@@ -71,25 +74,25 @@ from holdfast.proto.errors import Conflict, Corruption, Diverged, Fatal, Holdfas
 from holdfast.storage.home import Reception, StateHome
 
 OnApplied = Callable[[int, Sequence[bytes]], None]
-"""Called with the index applied and the keys that changed."""
+"""Called with the applied index and the changed keys."""
 
 EntryListener = Callable[[Sequence[Entry], Sequence[Sequence[Outcome]]], None]
-"""Called with entries as they are applied, and the outcomes of each one's batches."""
+"""Called with the applied entries and the outcomes of each entry's batches."""
 
 _FREQUENT = frozenset({Append, AppendReply, Commit, ReadIndex, ReadIndexReply})
-"""Messages after which a tick is needed only when they bring news."""
+"""Frequent messages, which trigger a tick only if it has work to do."""
 
 _log = structlog.get_logger(__name__)
 
 
 class Condemning:
-    """What looks at this node's state and finds it wrong ends the node for good, not until it is started again."""
+    """A context manager that permanently marks the journal if its block finds the state corrupt or diverged."""
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
 
     def __enter__(self) -> None:
-        """Nothing to prepare."""
+        """Do nothing."""
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         if isinstance(error, Corruption | Diverged):
@@ -97,7 +100,13 @@ class Condemning:
 
 
 class Raft(Chassis):
-    """See the module."""
+    """One Raft node. Any method may call `wake`. Raises Corruption if the journal and the state disagree.
+
+    clock: returns monotonic seconds.
+    rng: the source of election timeouts and of request and snapshot ids.
+    run_job: runs syncs and other blocking jobs in the worker.
+    wake: requests a tick.
+    """
 
     def __init__(
         self,
@@ -124,10 +133,10 @@ class Raft(Chassis):
         self._transfer_due_s = float("-inf")
         self._members_announced: tuple[tuple[str, ...], tuple[str, ...]] | None = None
         self._appended = False
-        """Whether something was appended since the last broadcast."""
+        """Whether an entry was appended since the last broadcast."""
         self._restless = False
         self._settled_at = -1
-        """Up to where the log was when nothing was left to be done; -1 while there is."""
+        """The last log index at which no maintenance work remained; -1 while some does."""
         self.proposals = Proposals(
             queue_count=limits.queue_count, queue_bytes=limits.queue_bytes,
             group_count=limits.group_count, group_bytes=limits.group_bytes, groups_in_flight=limits.groups_in_flight,
@@ -154,7 +163,7 @@ class Raft(Chassis):
         self._care_due_s = float("-inf")
         self._campaign = Campaign()
         self.leader_contact_s = float("-inf")
-        self._votes_held_until_s = clock() + timing.election_min_s  # it may have followed a leader until it ended
+        self._votes_held_until_s = clock() + timing.election_min_s  # it may have followed a leader before a restart
         self._votes_sent_s = float("-inf")
         self._leader_gone = False
         """Whether the leader's session changed, or the leader stepped down, since its last message."""
@@ -211,14 +220,15 @@ class Raft(Chassis):
         journal.configurations.on_change(self._members_changed)
         self._members_changed()
         if journal.configurations.voters == (node_id,):
-            self.election_deadline_s = clock()  # the only voter waits for nobody
+            self.election_deadline_s = clock()  # a single voter campaigns immediately
 
     # Inputs
 
     def propose(self, encoded: bytes, on_done: OnDone, writes: Sequence[bytes] = ()) -> Proposal:
-        """Queue an encoded batch. writes: the keys that it writes, all of them (see `settled`).
+        """Queue an encoded batch. `writes` must list every key that it writes (see `settled`).
 
-        Raises NotLeader or Overloaded, and the Fatal that ended the machine."""
+        Raises NotLeader, Overloaded, or the Fatal that stopped this node.
+        """
         self._check_usable()
         if self.role is not Role.LEADER:
             raise not_leader(self.leader_id)
@@ -229,16 +239,19 @@ class Raft(Chassis):
 
     @property
     def moment(self) -> int:
-        """Another number whenever anything was proposed or applied in between."""
+        """A counter that changes whenever anything is proposed or applied."""
         return self.applied + self.proposals.added
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
-        """See Consensus. Once the no-op of its term is applied, all that follows the applied state in the log is this
-        leader's own, and what is queued later comes later: so only its proposals can come in between."""
+        """Implement `Consensus.settled`.
+
+        Once the term's no-op is applied, all unapplied entries are this leader's own, and later proposals are ordered
+        later. Only its pending proposals can therefore precede a new batch.
+        """
         return self.moment if self.ready and not self.proposals.write_any(keys) else None
 
     def read(self, on_done: OnBarrier) -> Barrier:
-        """Wait for a read barrier. Raises Overloaded, and the Fatal that ended the machine."""
+        """Add a read barrier. Raises Overloaded, or the Fatal that stopped this node."""
         self._check_usable()
         leadership = self.leadership
         if leadership is not None and leadership.read_ready and leadership.holds_lease(self._clock()):
@@ -250,7 +263,7 @@ class Raft(Chassis):
         return barrier
 
     def current(self) -> bool:
-        """Whether the state here holds every write that was acknowledged before now, and nothing need be waited for."""
+        """Return whether the local state holds every write acknowledged so far, so that a read need not wait."""
         leadership = self.leadership
         return (
             leadership is not None
@@ -260,25 +273,25 @@ class Raft(Chassis):
         )
 
     def set_eligible(self, *, eligible: bool) -> None:
-        """Whether this node can serve as the active node."""
+        """Set whether this node can serve as the active node."""
         if eligible != self._announced_eligible:
             self.eligible = eligible
             self._attend()
 
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
-        """What a restore needs is prepared beside the state."""
+        """Register the staged content that a restore needs."""
         self.restores.prepare(sha256, content)
         self._attend()
 
     def copy_state(self, on_copied: OnCopied) -> None:
-        """Copy the state for a file. Raises Conflict while that is being done."""
+        """Copy the state for a snapshot file. Raise Conflict while another copy is in progress."""
         self._check_usable()
         if self._copier.busy:
-            raise Conflict("the state is being copied already; try again in a moment")
+            raise Conflict("another copy of the state is in progress; try again in a moment")
         self._copier.copy(on_copied)
 
     def fail_all(self, error: Callable[[], HoldfastError], *, reads: Callable[[], HoldfastError] | None = None) -> None:
-        """Resolve everything that waits: the node stops or has failed. reads: the error for reads, if another."""
+        """Fail all waiters because the node is stopping or has failed. `reads` overrides the error for reads."""
         self._changes.fail(error)
         self.restores.fail(error)
         if self.leadership is not None:
@@ -290,37 +303,37 @@ class Raft(Chassis):
     # Status
 
     def is_connected(self, node_id: str) -> bool:
-        """Whether there is a session with a member."""
+        """Return whether a session with the member is open."""
         return node_id in self._connected
 
     @property
     def compared_index(self) -> int:
-        """The latest index at which this node's state was found to be what a majority has; 0 before the first."""
+        """The latest index at which this node's state matched a majority's; 0 before the first comparison."""
         agreed = 0 if self.leadership is None else self.leadership.comparison.agreed.index
         return max(agreed, self._reporting.compared_index)
 
     def quorum_contact_age_s(self) -> float:
-        """Seconds since this node knew itself to be in contact with a quorum; since its start when it never did."""
+        """Return the seconds since the last confirmed quorum contact, or since startup if there was none."""
         now_s = self._clock()
         if self.leadership is not None:
             return max(0.0, now_s - self.leadership.quorum_contact_s(now_s))
         return max(0.0, now_s - self._contact.known_s)
 
     def contact(self) -> tuple[float, bool]:
-        """See Consensus."""
+        """Return `quorum_contact_age_s` and whether this node is the only voter."""
         return self.quorum_contact_age_s(), self.log.configurations.voters == (self.node_id,)
 
     # The tick
 
     @property
     def due_s(self) -> float:
-        """When a tick is due although nothing woke this machine."""
+        """When the next tick is due if nothing calls `wake`."""
         due_s = self._election_due_s if self.leadership is None else self.leadership.due_s
         rest_s = 0.0 if self._restless or self.barriers.count else self._timing.rest_s
         return min(due_s, self._care_due_s + rest_s)
 
     def _onTick(self, timeToWait: float = 0.0) -> None:  # noqa: N802, N803, ARG002
-        """One step, in place of pysyncobj's. `doTick` is its public name."""
+        """Run one tick, replacing pysyncobj's. Callers use `doTick`."""
         if self.failed is not None:
             raise self.failed
         now_s = self._clock()
@@ -345,7 +358,7 @@ class Raft(Chassis):
         self._outbox.flush()
 
     def _care(self, now_s: float) -> None:
-        """What need not follow at once from each message and call."""
+        """Run maintenance work, which need not follow every message or call immediately."""
         if self.role is Role.FOLLOWER:
             self._asking.prove_contact(now_s)
         with self._condemned_if_wrong:
@@ -367,7 +380,7 @@ class Raft(Chassis):
 
     @property
     def _is_settled(self) -> bool:
-        """Whether there was nothing left to look after, and nothing was added since."""
+        """Whether the last maintenance run left no work, and no entry was appended since."""
         return self.log.last_index == self._settled_at and not (self.leadership and self.leadership.needs_snapshots)
 
     # Membership
@@ -387,21 +400,24 @@ class Raft(Chassis):
             _log.info("members", members=list(configurations.peers), voters=list(configurations.voters))
 
     def _may_say(self, node_id: str, message: Message) -> bool:
-        """Whether a message counts. A node that this log does not name may lead or stand all the same, for this log may
-        be old (Raft thesis 4.1); but only without contact with a leader, so that a node that was removed disturbs
-        none."""
+        """Return whether to process a message.
+
+        The local log may be outdated, so a node that it does not list may still be a leader or a candidate (Raft thesis
+        4.1). Such a node is heard only while there is no leader contact, so that a removed node cannot disrupt the
+        cluster.
+        """
         if self._contacts.is_familiar(node_id) or node_id == self.leader_id:
             return True
         return isinstance(message, Append | PreVote | Vote) and self.has_no_leader
 
-    # Sessions and messages, as pysyncobj's transport calls them
+    # Sessions and messages: the callbacks of pysyncobj's transport
 
     def _SyncObj__onMessageReceived(self, node: Node, message: Message) -> None:  # noqa: N802
         if self.failed is not None:
             return
         now_s = self._clock()
         self._note_step(now_s)
-        if type(message) is not AppendReply:  # which may be the contact that is missed; the next tick checks
+        if type(message) is not AppendReply:  # a reply may restore quorum contact; the next tick checks
             self._check_quorum(now_s)
         if self._may_say(node.id, message):
             self._handlers[type(message)](node.id, message)
@@ -412,7 +428,7 @@ class Raft(Chassis):
 
     @property
     def _has_news(self) -> bool:
-        """Whether a tick now would get on with something."""
+        """Whether a tick would have work to do."""
         leadership = self.leadership
         return (
             min(self.commit, self.log.synced) > self.applied
@@ -422,7 +438,7 @@ class Raft(Chassis):
         )
 
     def _synced(self) -> None:
-        """The log is durable up to a later point."""
+        """Request a tick if a finished sync created work."""
         if self._has_news:
             self._wake()
 
@@ -449,7 +465,7 @@ class Raft(Chassis):
     # Sending messages and running jobs
 
     def _run_job(self, job: Job, on_done: OnJobDone) -> None:
-        """Run a job in the worker, and know that it runs: the stores are exchanged only when nobody uses them."""
+        """Run a job in the worker and count it, because the stores may be replaced only while no job uses them."""
         self._jobs += 1
 
         def done(error: BaseException | None) -> None:
@@ -459,17 +475,17 @@ class Raft(Chassis):
         self._run_uncounted(job, done)
 
     def _send(self, node_id: str, message: Message) -> bool:
-        if self.failed is not None:  # the worker may still report what it did before the process ends
+        if self.failed is not None:  # the worker may still report results before the process exits
             return False
         return self._links_transport.send_to(node_id, message)
 
     def _attend(self) -> None:
-        """Something rare happened: the next tick looks after everything."""
+        """Request a tick that includes maintenance, after an infrequent event."""
         self._care_due_s = float("-inf")
         self._wake()
 
     def _post(self, node_id: str, message: Message) -> None:
-        """Send when everything the journal holds now is durable."""
+        """Send a message once the journal's current content is durable."""
         self._outbox.post(node_id, message)
         if self._outbox.due:
             self._wake()
@@ -479,9 +495,9 @@ class Raft(Chassis):
         if node_id != self.node_id:
             self._send(node_id, message)
             if isinstance(message, VoteReply) and message.granted and self.role is Role.FOLLOWER:
-                self._put_off_election(now_s)  # the candidate has had its vote only now
+                self._put_off_election(now_s)  # the vote was sent only now
         elif isinstance(message, VoteReply):
-            # The votes were asked for only now. The others' disks may be as slow as this one's.
+            # The vote requests were sent only now, and the other disks may be as slow as this one.
             self._votes_sent_s = now_s
             self._put_off_election(now_s + min(self._outbox.last_sync_s, self._timing.disk_stall_s))
             self._on_vote_reply(node_id, message)
@@ -489,7 +505,7 @@ class Raft(Chassis):
     def _sync_failed(self, error: BaseException) -> None:
         if self.failed is None:
             self.failed = (
-                error if isinstance(error, Fatal) else StorageFailed("the disk refused to make the log durable")
+                error if isinstance(error, Fatal) else StorageFailed("the Raft log could not be synced to disk")
             )
             self.failed.__cause__ = error
         self._wake()
@@ -498,20 +514,20 @@ class Raft(Chassis):
 
     @property
     def is_voter(self) -> bool:
-        """Whether the configuration in effect lets this node vote and lead."""
+        """Whether this node is a voter in the current configuration."""
         return self.node_id in self.log.configurations.voters
 
     def _put_off_election(self, now_s: float) -> None:
         self.election_deadline_s = now_s + self._SyncObj__generateRaftTimeout()
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
-        """pysyncobj's election timeout, by the generator passed in. An ineligible node lets eligible ones go first."""
+        """Return a randomized election timeout. An ineligible node waits longer, so that eligible nodes go first."""
         spread = self._timing.election_max_s - self._timing.election_min_s
         timeout = self._timing.election_min_s + spread * self._rng.random()
         return timeout if self.eligible else timeout + self._timing.election_max_s
 
     def _note_step(self, now_s: float) -> None:
-        """Called with every step: sees that the process was stopped for a while, so that what it reads now is old."""
+        """Detect that the process was paused since the previous step, so that buffered messages may be stale."""
         if now_s - self._stepped_s > self._timing.quorum_timeout_s:
             self._resumed_s = now_s
         self._stepped_s = now_s
@@ -551,7 +567,7 @@ class Raft(Chassis):
         return tolerance_s > 0 and now_s < self.leader_contact_s + self._timing.election_min_s + tolerance_s
 
     def _holds_votes(self, now_s: float) -> bool:
-        """Whether a leader may count on this node to vote for nobody, of whatever term (see `lease.py`)."""
+        """Return whether this node has promised a leader to grant no vote in any term (see `lease.py`)."""
         return self.role is Role.LEADER or now_s < self._votes_held_until_s
 
     def _leader_is_alive(self, now_s: float) -> bool:
@@ -561,7 +577,7 @@ class Raft(Chassis):
 
     @property
     def has_no_leader(self) -> bool:
-        """Whether this node neither leads nor had contact with a leader within the shortest election timeout."""
+        """Whether this node is not the leader and had no leader contact within the minimum election timeout."""
         return not self._leader_is_alive(self._clock())
 
     def _follow(self, term: int, leader_id: str) -> None:
@@ -579,7 +595,7 @@ class Raft(Chassis):
             self._leadership_ended(ended)
 
     def _lead(self) -> None:
-        """Won the election: begin the term with a no-op (the term's guard for reads and membership changes)."""
+        """Become the leader and append the term's no-op, which reads and membership changes wait for."""
         now_s = self._clock()
         self._campaign.end()
         self.leadership = Leadership(
@@ -594,9 +610,9 @@ class Raft(Chassis):
     # Elections: campaigning
 
     def _election_due(self, now_s: float) -> None:
-        """There was no contact with a leader for an election timeout."""
+        """Handle an election timeout: start a pre-vote if this node may campaign."""
         if not (self.log.settled or self._disk_is_stalled(now_s)):
-            return  # a vote of this node is on its way to the disk: what it leads to is still to come
+            return  # this node's vote is still being synced; wait for its effect
         self._put_off_election(now_s)
         self.leader_id = ""
         if self._disk_is_stalled(now_s):
@@ -620,7 +636,7 @@ class Raft(Chassis):
             self._stand(transfer=False)
 
     def _stand(self, *, transfer: bool) -> None:
-        """Stand for election in a new term. The own vote counts when it is durable, like any other."""
+        """Become a candidate in a new term. This node's own vote counts only once it is durable."""
         self._put_off_election(self._clock())
         self.leader_id = ""
         founding = not (self.log.founded or transfer)
@@ -634,8 +650,9 @@ class Raft(Chassis):
         self._post(self.node_id, VoteReply(self.term, granted=True))
 
     def _drop_late_campaign(self) -> None:
-        """After its deadline a campaign is over, whether or not a tick has seen that yet: the node may have been
-        stopped since, and the votes may have waited in a socket."""
+        """End a campaign that is past its deadline, even if no tick has noticed: the process may have been paused while
+        the votes waited in a socket.
+        """
         if self._clock() >= self.election_deadline_s:
             self._campaign.end()
 
@@ -660,10 +677,10 @@ class Raft(Chassis):
                 "new_disk_does_not_vote",
                 member=self.node_id,
                 last_index=self.log.last_index,
-                advice="the cluster has a history, and this data folder is new: it gives no vote until a leader has "
-                "brought it up to date. If the folder of a member was replaced: remove this node from the cluster with "
-                "`holdfast operator raft remove-peer` and join the machine under a new node id; while no leader is "
-                "elected, start the other members first",
+                advice="the cluster already exists and this data directory is new: the node does not vote until a"
+                " leader has brought it up to date. If a member's data directory was replaced, remove this"
+                " node with `holdfast operator raft remove-peer` and join the machine under a new node id; if"
+                " no leader is elected, start the other members first",
             )
 
     @property
@@ -747,7 +764,7 @@ class Raft(Chassis):
     def _on_timeout_now(self, node_id: str, message: TimeoutNow) -> None:
         if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.vouched:
             now_s = self._clock()
-            # A request that waited while this process was stopped is read in its first moments.
+            # A request that was buffered during a process pause is read just after resuming.
             if self._disk_is_stalled(now_s) or now_s - self._resumed_s < 2 * self._timing.heartbeat_s:
                 _log.warning("leadership_not_taken_over", from_node=node_id, term=self.term)
                 return
@@ -757,12 +774,12 @@ class Raft(Chassis):
     # Follower: log replication
 
     def _from_leader(self, node_id: str, term: int) -> bool:
-        """Whether a leader's message is of the current term (or a later one, which is adopted)."""
+        """Return False for a leader's message of a stale term. Otherwise follow the sender, adopting a higher term."""
         if term < self.term:
             return False
         if term == self.term and self.role is Role.LEADER:
             raise Diverged(
-                f"two nodes lead in term {term}: this node and another; data folders were copied or restored"
+                f"two nodes lead in term {term}: this node and another; data directories were copied or restored"
             )
         if term > self.term or self.role is not Role.FOLLOWER or self.leader_id != node_id:
             self._follow(term, node_id)
@@ -788,7 +805,7 @@ class Raft(Chassis):
         if message.owed and not self._holds(message.owed):
             self._owe(message.owed)
         if not self.log.vouched and self.voted_for is None:
-            self.set_term(self.term, node_id)  # the disk before may have voted in this term
+            self.set_term(self.term, node_id)  # a previous disk may have voted in this term
         self._reporting.received(message.sample, message.agreed)
         own = self.machine.digest_at(message.sample.index)
         if message.sample.index and own is not None and own != message.sample.digest:
@@ -805,13 +822,13 @@ class Raft(Chassis):
             self._contacts.forget_sent()
         self.commit = max(self.commit, min(message.commit, verdict.index))
         self._trimmer.held_by_all(message.trim)
-        # A heartbeat is answered with what is durable by now: reads and contact need not wait for the disk.
+        # A heartbeat response reports only what is already durable, so reads and contact do not wait for the disk.
         index = verdict.index if message.entries else min(verdict.index, self.log.synced)
         reply = self._judged(message, accepted=True, index=index)
         self._reply(node_id, reply, settled=index <= self.log.synced)
 
     def _holds(self, index: int) -> bool:
-        """Whether the log is the same as the log of the current leader up to `index`, and to an entry of its term."""
+        """Return whether the log matches the current leader's up to `index` and includes an entry of its term."""
         return self.log.last.term == self.term and self.log.last_index >= index
 
     def _owe(self, index: int) -> None:
@@ -821,8 +838,8 @@ class Raft(Chassis):
                 member=self.node_id,
                 last_index=self.log.last_index,
                 acknowledged_index=index,
-                advice="the disk was restored to an earlier state: this node gives no vote until it is filled again, "
-                "which happens by itself",
+                advice="the disk was restored to an earlier state: this node does not vote until it has caught up,"
+                " which happens automatically",
             )
         self.log.owe(self.term, index)
 
@@ -834,7 +851,7 @@ class Raft(Chassis):
         )  # fmt: skip
 
     def _reply(self, node_id: str, reply: AppendReply, *, settled: bool) -> None:
-        """Send at once when everything the reply claims is durable, else after the next sync."""
+        """Send the reply immediately if everything it acknowledges is durable, otherwise after the next sync."""
         if settled and self.log.settled:
             self._send(node_id, reply)
         else:
@@ -857,21 +874,21 @@ class Raft(Chassis):
         return self._mark(self._reporting.due(self.applied))
 
     def _compare_state(self) -> None:
-        """Raises Diverged when this node's state is not what a majority has."""
+        """Raise Diverged if this node's state differs from a majority's."""
         own = self._mark(self._reporting.agreed_index)
         if own.index:
             self._reporting.compare(own)
 
     def _doubt(self, index: int, other: str) -> None:
-        """This node's state and another's differ, and which is right is not known."""
+        """Log a state mismatch with another node that no majority has resolved, and schedule a scrub."""
         if other not in self._doubted:
             self._doubted.add(other)
             _log.error(
                 "state_differs",
                 index=index,
                 member=other,
-                advice="both read their records again, and the one whose state is wrong stops; if none does, see "
-                "docs/operations/damaged-node.md#replicas-that-differ",
+                advice="both nodes verify their records, and the one with a corrupt state stops; if neither does,"
+                " see docs/operations/damaged-node.md#replicas-that-differ",
             )
         self.scrub.hasten(self._clock())
 
@@ -890,8 +907,11 @@ class Raft(Chassis):
             self._receiver.received(node_id, message)
 
     def _needs_no_snapshot(self, at: Position) -> bool:
-        """Whether the own log leads to a snapshot's position. What a snapshot holds is committed; that moves the own
-        commit index only where the digests show that both logs are the same up to there."""
+        """Return whether the local log already reaches a snapshot's position.
+
+        A snapshot holds only committed entries, so the commit index advances to it, but only if the digests prove that
+        both logs are identical up to there.
+        """
         if at.index <= self.commit:
             return True
         if reaches(self.log, at):
@@ -901,7 +921,7 @@ class Raft(Chassis):
         return False
 
     def _install_snapshot(self, ready: Receiving) -> None:
-        """Exchange the state and begin the log anew, unless the log has overtaken the snapshot."""
+        """Replace the state and restart the log, unless the log has overtaken the snapshot."""
         at = ready.restart.at
         if self._needs_no_snapshot(at):
             self._receiver.drop()
@@ -925,7 +945,9 @@ class Raft(Chassis):
         self._check_quorum(self._clock())
 
     def _check_quorum(self, now_s: float) -> None:
-        """A leader that is out of contact (or was stopped for a while) must not act as one, not even once."""
+        """Step down if quorum contact is lost (also after a process pause) or the disk is stalled, before acting as
+        leader.
+        """
         leadership = self.leadership
         if leadership is None:
             return
@@ -940,7 +962,7 @@ class Raft(Chassis):
 
     @property
     def eligible(self) -> bool:
-        """Whether this node can serve as the active node: it was set so, and it waits for no content of a restore."""
+        """Whether this node can be the active node: it was set eligible and is not waiting for a restore's content."""
         return self._announced_eligible and not self.restores.wanted
 
     @eligible.setter
@@ -949,7 +971,7 @@ class Raft(Chassis):
 
     @property
     def ready(self) -> bool:
-        """Whether this node leads and has applied the no-op of its term."""
+        """Whether this node is the leader and has applied its term's no-op."""
         return self.leadership is not None and self.applied >= self.leadership.noop_index
 
     # Leader: membership changes, restores and leadership transfer
@@ -957,7 +979,7 @@ class Raft(Chassis):
     def change_members(
         self, change: Callable[[Configuration], Configuration], on_done: OnChangeDone, *, force: bool = False
     ) -> None:
-        """Append a membership change at once. Raises NotLeader, and as `MemberChanges.begin`."""
+        """Append a membership change immediately. Raises NotLeader and the errors of `MemberChanges.begin`."""
         self._check_usable()
         leadership = self.leadership
         if leadership is None:
@@ -968,22 +990,25 @@ class Raft(Chassis):
         self._attend()
 
     def restore(self, restoration: Restoration, on_done: OnChangeDone) -> None:
-        """Append the entry that replaces the state. Nothing else is proposed until it is applied; then this node stops
-        leading, so that whoever knows something of the state begins anew. Raises NotLeader or Conflict."""
+        """Append a RESTORE entry. Raises NotLeader or Conflict.
+
+        Proposals are paused until the entry is applied. This node then steps down, so that all state that components
+        hold in memory while leading is rebuilt.
+        """
         self._check_usable()
         leadership = self.leadership
         if leadership is None:
             raise not_leader(self.leader_id)
         if not self.ready or leadership.transferring or self.restores.holds_proposals(self.applied):
-            raise Conflict("a restore is under way, or leadership is changing hands; try again in a moment")
+            raise Conflict("a restore or a leadership change is in progress; try again in a moment")
         if not self.restores.has(restoration.sha256):
-            raise Conflict("another restore took the place of this one while it was prepared; try again")
+            raise Conflict("another restore replaced this one while it was being prepared; try again")
         index = self._append_own(leadership, Kind.RESTORE, restore.encode(restoration)).index
         self.restores.appended(index, on_done)
         self._attend()
 
     def transfer(self, target: str) -> None:
-        """Begin to hand leadership to a member that `Leadership.successors` names."""
+        """Start a leadership transfer to one of `Leadership.successors`."""
         assert self.leadership is not None, "only a leader hands leadership over"
         self.leadership.begin_transfer(target, self._clock())
         self._attend()
@@ -1001,7 +1026,7 @@ class Raft(Chassis):
         self._contacts.forget_sent()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
-        """In place of pysyncobj's: the same, without its next and match tables and its wall clock."""
+        """Replace pysyncobj's transition, omitting its next and match tables and its wall clock."""
         self.leader_id = self.node_id
         self.set_role(Role.LEADER)
         self.log.add(bytes([Kind.NOOP]), self.log.last_index + 1, self.term)
@@ -1043,14 +1068,14 @@ class Raft(Chassis):
                 with self._condemned_if_wrong:
                     leadership.comparison.take(self._mark(self.applied), self.log.configurations.voters)
             self._trimmer.held_by_all(leadership.trim_index())
-        # Its own end is applied first, so that whoever asked for it is answered. A disk that hangs ends this wait.
+        # Apply the removal before stepping down, so that the caller gets a response. A stalled disk ends this wait.
         if removed and self.applied >= self.log.configurations.index:
             _log.info("leader_left_the_cluster", term=self.term)
             leadership.broadcast(now_s)
             self._follow(self.term, "")
 
     def _removed(self) -> bool:
-        """Whether it is committed that this node does not vote."""
+        """Return whether a committed configuration excludes this node from the voters."""
         return not self.is_voter and self.commit >= self.log.configurations.index
 
     def _advance_commit(self, leadership: Leadership) -> None:
@@ -1120,8 +1145,9 @@ class Raft(Chassis):
     # Applying committed entries
 
     def _apply(self) -> None:
-        """Apply a chunk of what is committed and durable here. Never beyond the synced log, so that after a crash the
-        state is always a point on it."""
+        """Apply a chunk of committed entries, never beyond the synced log, so that the state's position is still in the
+        log after a crash.
+        """
         until = min(self.commit, self.log.synced)
         if self.applied >= until or self._copier.copying or (self._sender is not None and self._sender.copier.copying):
             return
@@ -1136,9 +1162,9 @@ class Raft(Chassis):
         except Fatal:
             raise
         except Exception as error:
-            raise Fatal(f"applying entries from {entries[0].index} on failed; the node must not carry on") from error
+            raise Fatal(f"applying the entries from index {entries[0].index} failed; the node must stop") from error
         if self.applied < (0 if self.leadership is None else self.leadership.noop_index) <= entries[-1].index:
-            self.turns += 1  # ready
+            self.turns += 1  # the leader becomes ready
         self.applied = entries[-1].index
         for entry, outcomes in zip(entries, chunk.outcomes, strict=True):
             self.proposals.applied(entry.index, entry.term, outcomes)
@@ -1160,8 +1186,9 @@ class Raft(Chassis):
             on_done(entry.index)
 
     def _apply_restore(self, entry: Entry) -> None:
-        """Put the prepared content in the place of the state. A crash before it is in place leaves the old state, which
-        comes to this entry again; one after it leaves the state as of this entry."""
+        """Replace the state with the staged content. A crash before the replacement leaves the old state, which replays
+        this entry; a crash after it leaves the state as of this entry.
+        """
         restoration = restore.decode(entry)
         if not restoration.allowed(self.machine):
             self.machine.apply([entry])
@@ -1191,7 +1218,7 @@ class Raft(Chassis):
             self._sync_failed(error)
 
     def _state_exchanged(self, index: int, changed: Sequence[bytes]) -> None:
-        """Whoever holds keys or anything else of the state before is notified before anybody reads the new one."""
+        """Notify the holders of keys and cached data before the new state can be read."""
         before, self._keys_replaced_at = self._keys_replaced_at, self.machine.keys_replaced_at
         self.restores.passed()
         self._on_replaced(self._keys_replaced_at != before)
@@ -1200,7 +1227,7 @@ class Raft(Chassis):
 
 
 def no_leader(leader_id: str) -> NoLeader:
-    """The error for a read barrier that was not reached in time."""
+    """Return the error for a read barrier that timed out."""
     if leader_id:
         return NoLeader("the leader did not confirm in time that this node's state is current; try again")
-    return NoLeader("no leader is known: an election is under way or quorum is lost; try again")
+    return NoLeader("no leader is known: an election is in progress or quorum is lost; try again")

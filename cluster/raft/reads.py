@@ -1,8 +1,8 @@
-"""ReadIndex (Raft thesis 6.4): reads that are current without a log entry, many of them for one round.
+"""ReadIndex (Raft thesis 6.4): linearizable reads without a log entry, many per heartbeat round.
 
-`ReadRounds` is the leader's side: a question is answered with the commit index of the moment it was asked, once a
-quorum has echoed a round that began later, which shows that no other node led in between.
-`Barriers` is each node's own side: its reads wait for the leader's answer and then until that much is applied here.
+`ReadRounds` is the leader's side. It responds to a request (a *question*) with the current commit index once a quorum
+has acknowledged a round that started after the request, which proves that no other leader existed in between.
+`Barriers` is the reader's side. Reads wait for the leader's response, and then until that index is applied locally.
 """
 
 from __future__ import annotations
@@ -14,18 +14,18 @@ from dataclasses import dataclass
 from holdfast.proto.errors import HoldfastError, Overloaded
 
 OnIndex = Callable[[int | None], None]
-"""Called with the index to wait for; None when this node stopped leading."""
+"""Called with the index to wait for, or with None if this node lost leadership."""
 
 
 Key = tuple[str, int]
-"""Who asked, and the number of the question."""
+"""The requesting node and its request id."""
 
 QUESTIONS_MAX = 8192
-"""Questions waiting at a leader. Beyond, a question is answered with None, and asked again a little later."""
+"""Maximum number of requests waiting on a leader. Further requests receive None and are retried."""
 
 
 class ReadRounds:
-    """Questions put to a leader in one term. One that is put again while it waits is the same question still."""
+    """The ReadIndex requests that a leader received in one term. A duplicate of a waiting request is ignored."""
 
     def __init__(self) -> None:
         self._open: dict[Key, OnIndex] = {}
@@ -34,16 +34,16 @@ class ReadRounds:
 
     @property
     def has_open(self) -> bool:
-        """Whether questions wait for a round to begin."""
+        """Whether any request is waiting for a round to start."""
         return bool(self._open)
 
     @property
     def waits(self) -> bool:
-        """Whether a question waits for anything."""
+        """Whether any request is waiting."""
         return bool(self._waiting)
 
     def ask(self, key: Key, on_index: OnIndex) -> None:
-        """Take a question."""
+        """Queue a request."""
         if key in self._waiting:
             return
         if len(self._waiting) >= QUESTIONS_MAX:
@@ -53,14 +53,15 @@ class ReadRounds:
         self._open[key] = on_index
 
     def begin(self, stamp: int, commit: int) -> None:
-        """The round `stamp` is being sent. `commit` must be the commit index now, with an entry of the leader's own
-        term among the committed ones."""
+        """Assign the queued requests to the round `stamp`, which is being sent. `commit` must be the current commit
+        index and must cover an entry of the leader's term.
+        """
         if self._open:
             self._rounds.append((stamp, commit, self._open))
             self._open = {}
 
     def echoed(self, stamp: int) -> None:
-        """A quorum has echoed `stamp`."""
+        """Respond to the requests of all rounds up to `stamp`, which a quorum has acknowledged."""
         while self._rounds and self._rounds[0][0] <= stamp:
             _, index, questions = self._rounds.popleft()
             self._waiting.difference_update(questions)
@@ -68,7 +69,7 @@ class ReadRounds:
                 on_index(index)
 
     def abandon(self) -> None:
-        """Leadership is lost."""
+        """Respond to all requests with None, because leadership was lost."""
         questions = [*(on_index for _, _, asked in self._rounds for on_index in asked.values()), *self._open.values()]
         self._rounds.clear()
         self._open = {}
@@ -78,11 +79,11 @@ class ReadRounds:
 
 
 OnBarrier = Callable[[int | HoldfastError], None]
-"""Called with the applied index, or why the barrier failed. Once."""
+"""Called once, with the applied index or the error."""
 
 
 class Barrier:
-    """One read that waits. It leaves the group it waits in as soon as it is resolved, whoever resolves it."""
+    """One waiting read. It leaves its group as soon as it is resolved."""
 
     __slots__ = ("_on_done", "done", "group")
 
@@ -101,7 +102,7 @@ class Barrier:
 
 
 Group = dict[Barrier, None]
-"""Reads that wait for the same thing, in the order in which they came."""
+"""Reads that wait for the same event, in arrival order."""
 
 
 @dataclass
@@ -112,16 +113,16 @@ class _Question:
 
 
 class Barriers:
-    """The reads of this node.
+    """This node's waiting reads.
 
-    first_question: where to begin counting; drawn at random, so that a late answer to an earlier life of this node
-    answers nothing.
+    first_question: the first request id. It is random, so that a late response to a previous process matches no
+        request.
     """
 
     def __init__(self, *, count_max: int, first_question: int) -> None:
         self._count_max = count_max
         self.count = 0
-        """Reads that wait, whatever for."""
+        """The number of waiting reads."""
         self._next_question = first_question
         self._open: Group = {}
         self._asked: dict[int, _Question] = {}
@@ -129,17 +130,17 @@ class Barriers:
 
     @property
     def has_open(self) -> bool:
-        """Whether reads wait for a question to be asked."""
+        """Whether any read is waiting for a request to be sent."""
         return bool(self._open)
 
     @property
     def held(self) -> int:
-        """Reads held here, whatever they wait for."""
+        """The number of reads held in all groups."""
         asked = sum(len(question.barriers) for question in self._asked.values())
         return len(self._open) + asked + sum(len(group) for _, group in self._confirmed)
 
     def add(self, on_done: OnBarrier) -> Barrier:
-        """Take a read. Raises Overloaded."""
+        """Queue a read. Raises Overloaded."""
         if self.count >= self._count_max:
             raise Overloaded("too many reads are waiting; back off and try again")
         self.count += 1
@@ -151,12 +152,12 @@ class Barriers:
         return Barrier(done, self._open)
 
     def new_question(self) -> int:
-        """A number that no other question of this node has."""
+        """Return a unique request id."""
         self._next_question += 1
         return self._next_question
 
     def ask(self, leader_id: str, now_s: float) -> int | None:
-        """Turn the open reads into one question to `leader_id`; its number, or None when no read is open."""
+        """Group the queued reads into one request to `leader_id`. Return its id, or None if no read is queued."""
         if not self._open:
             return None
         number = self.new_question()
@@ -165,7 +166,7 @@ class Barriers:
         return number
 
     def answer(self, question: int, index: int | None) -> None:
-        """The leader's answer; None puts the reads back to be asked again."""
+        """Record the leader's response. None requeues the reads."""
         asked = self._asked.pop(question, None)
         if asked is None:
             return
@@ -177,9 +178,11 @@ class Barriers:
             self._confirmed.append((index, asked.barriers))
 
     def unanswered(self, leader_id: str, *, now_s: float, patience_s: float) -> list[int]:
-        """The questions to send to `leader_id` again, under their old numbers: those sent over `patience_s` ago. A slow
-        answer to the first sending is as good as one to the last: it is about a moment after the reads began.
-        Questions to another node are put back; those that nobody waits for any more are dropped."""
+        """Return the ids of the requests to resend to `leader_id`: those sent more than `patience_s` ago.
+
+        A request keeps its id, because a late response to the first attempt is equally valid: it describes a time after
+        the reads started. Requests to another node are requeued, and requests without waiters are dropped.
+        """
         again: list[int] = []
         for number, asked in list(self._asked.items()):
             if not asked.barriers:
@@ -192,7 +195,7 @@ class Barriers:
         return again
 
     def confirmed(self, index: int, on_done: OnBarrier) -> Barrier:
-        """Take a read that needs no question: it waits until `index` is applied. Raises Overloaded."""
+        """Add a read that needs no request and only waits until `index` is applied. Raises Overloaded."""
         barrier = self.add(on_done)
         del barrier.group[barrier]
         barrier.group = {barrier: None}
@@ -200,7 +203,7 @@ class Barriers:
         return barrier
 
     def applied(self, index: int) -> None:
-        """The state machine has come to `index`."""
+        """Release the reads that wait for `index` or less."""
         if not self._confirmed:
             return
         waiting = self._confirmed
@@ -214,7 +217,7 @@ class Barriers:
                 barrier.resolve(index)
 
     def fail(self, error: Callable[[], HoldfastError]) -> None:
-        """Resolve everything."""
+        """Fail all waiters."""
         barriers = [*self._open, *(barrier for asked in self._asked.values() for barrier in asked.barriers)]
         barriers += [barrier for _, group in self._confirmed for barrier in group]
         self._asked.clear()

@@ -1,8 +1,9 @@
-"""A quorum that is lost for good: what the survivors' logs say together, and the membership that is made of one.
+"""Recovery from permanent quorum loss: compares the survivors' logs and creates a new configuration from one survivor.
 
-Outside Raft, which rightly has no way on: a majority of the voters is gone, and people say so. `plan` compares what
-survivors report and decides; `recover` carries it out on the one survivor that knows most. DESIGN.md, "A quorum that is
-lost for good", says what can be lost and why the old membership cannot come back unnoticed. No I/O but the journal's.
+Raft cannot proceed without a majority, so this is an operator action outside the protocol. `plan` compares the
+survivors' reports and selects the most up-to-date survivor; `recover` runs on that survivor. DESIGN.md, "Recovery from
+quorum loss", explains what can be lost and why the old configuration cannot return unnoticed. The only I/O is the
+journal's.
 """
 
 from __future__ import annotations
@@ -24,18 +25,19 @@ from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 TERM_STEP = 1_000_000
-"""How far a recovery lifts the term above every term that a survivor knows. Terms rise by one with each election that
-began with a won pre-vote, so that lost nodes cannot have gone that far unseen."""
+"""How far a recovery raises the term above every survivor's term. The term increases by one per election, and only
+after a successful pre-vote, so the lost nodes cannot have advanced this far unnoticed.
+"""
 
 DIGESTS_DENSE = 4096
-"""For how many of the last entries a report holds every digest. Survivors' logs mostly end close to each other."""
+"""A report includes every digest of this many final entries. Survivors' logs usually end close together."""
 
 DIGESTS_STRIDE = 256
-"""Below those, the digest of every entry whose index is a multiple of this."""
+"""For earlier entries, a report includes the digests at multiples of this index."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A place in a log. digest: of the log up to there, in hexadecimal."""
+    """A log position. `digest` is the hexadecimal digest of the log up to it."""
 
     index: int
     term: int
@@ -43,15 +45,15 @@ class Point(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What a stopped node's disk says.
+    """The report on a stopped node's disk.
 
-    base: the place below the first log entry. applied: how far the state has come; all of it is committed.
-    members, promoting, configuration_index, lineage: the configuration in effect, committed or not.
-    runs: (first index, term) of each run of entries of one term, from the base on.
-    digests: (index, digest) of entries above the base, in order; see DIGESTS_DENSE.
-    restores: (index, SHA-256 of the snapshot file) of the log's restores above `applied`. A node does not get past one
-        without its file.
-    files: SHA-256 of the snapshot files that are here, whole and verified.
+    base: the position before the first log entry.
+    applied: the last applied entry; everything up to it is committed.
+    members, promoting, configuration_index, lineage: the current configuration, committed or not.
+    runs: (first index, term) of each run of entries with the same term, starting at the base.
+    digests: (index, digest) of entries after the base, in order; see DIGESTS_DENSE.
+    restores: (index, SHA-256 of the snapshot file) of each unapplied RESTORE entry. Applying one requires its file.
+    files: the SHA-256 of each complete, verified snapshot file on this disk.
     """
 
     cluster_name: str
@@ -79,11 +81,11 @@ class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
     @property
     def rank(self) -> tuple[int, int]:
-        """How much its log holds: Raft's order of logs (Raft paper, section 5.4.1)."""
+        """The sort key that orders logs by how up to date they are (Raft paper, section 5.4.1)."""
         return self.last.term, self.last.index
 
     def term_at(self, index: int) -> int | None:
-        """The term of the entry at an index; None outside the log."""
+        """Return the term of the entry at an index, or None outside the log."""
         if not self.base.index <= index <= self.last.index:
             return None
         return next((term for first, term in reversed(self.runs) if first <= index), None)
@@ -92,7 +94,7 @@ class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 def survey(
     journal: Journal, machine: StateMachine, *, node_id: str, cluster_name: str, files: Sequence[str] = ()
 ) -> Survivor:
-    """What a node's journal and state say, after `installing.reconcile`. files: see Survivor."""
+    """Build a node's report from its journal and state, after `snapshot_install.reconcile`."""
     configurations = journal.configurations
     current = configurations.current
     entries = [journal.entry(index) for index in range(journal.base.index + 1, journal.last_index + 1)]
@@ -140,13 +142,12 @@ def _runs(base: Position, entries: Sequence[Entry]) -> tuple[tuple[int, int], ..
 
 @dataclass(frozen=True)
 class Standing:
-    """A survivor beside the best one.
+    """A survivor's log compared with the best survivor's log.
 
-    role: in the best one's configuration: voter, learner or none.
-    shared_to: up to which index its log equals the best one's; None where the logs do not meet, because the best one's
-        begins above this one's end.
-    missing: entries of the best one's log that it lacks. dropped: entries of its own that the best one's log does not
-        have. Those were never acknowledged (DESIGN.md).
+    role: its role in the best survivor's configuration: voter, learner or none.
+    shared_to: the index up to which the logs match; None if the best log starts after this log ends.
+    missing: the number of entries of the best log that it lacks.
+    dropped: the number of its entries that the best log lacks. These were never acknowledged (DESIGN.md).
     """
 
     survivor: Survivor
@@ -158,15 +159,15 @@ class Standing:
 
 @dataclass(frozen=True)
 class Plan:
-    """What a recovery would do.
+    """A recovery plan.
 
-    best: the survivor that the new membership is made of.
+    best: the survivor that becomes the only voter.
     standings: all survivors, the best first.
-    lost: the members, by the best one's log, that no survivor speaks for: they are given up.
-    committed: everything up to here is known to be committed, and is kept.
-    may_lose: whether entries that were acknowledged may exist on nobody but the lost.
-    term: the new membership's first term.
-    given_up_from: the index of a restore that is given up, with everything behind it; 0 for none.
+    lost: the members in the best log that are not among the survivors; the recovery excludes them.
+    committed: all entries up to this index are known to be committed, and are retained.
+    may_lose: whether acknowledged entries may exist only on lost nodes.
+    term: the first term of the new configuration.
+    given_up_from: the index of an abandoned restore, which is discarded with all later entries; 0 for none.
     """
 
     best: Survivor
@@ -180,19 +181,21 @@ class Plan:
 
     @property
     def kept_to(self) -> int:
-        """The index of the last entry that is kept."""
+        """The index of the last retained entry."""
         return self.given_up_from - 1 if self.given_up_from else self.best.last.index
 
     @property
     def undecided(self) -> tuple[int, int] | None:
-        """The first and last index of the entries that are kept though nobody here knows whether they were committed:
-        whoever sent them may have got the answer that the outcome is unknown."""
+        """The first and last index of the retained entries that no survivor knows to be committed. Their clients may
+        have received OutcomeUnknown.
+        """
         return (self.committed + 1, self.kept_to) if self.kept_to > self.committed else None
 
     @property
     def lacking(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
-        """The SHA-256 of each snapshot file that the best survivor needs and lacks, and the survivors that have it.
-        Nobody could send it the file once it is the only member, so it would wait for ever."""
+        """The SHA-256 of each snapshot file that the best survivor needs but lacks, with the survivors that have it. As
+        the only member, it could not fetch the file and would wait forever.
+        """
         return tuple(
             (sha256, tuple(sorted(s.survivor.node_id for s in self.standings if sha256 in s.survivor.files)))
             for sha256 in dict.fromkeys(sha256 for index, sha256 in self.best.restores if index <= self.kept_to)
@@ -201,13 +204,14 @@ class Plan:
 
 
 def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Plan:
-    """Compare survivors and choose. The order in which they are given does not matter.
+    """Compare the survivors, given in any order, and return a recovery plan.
 
-    give_up_restore: end the best log before the restore whose snapshot file no survivor has.
+    give_up_restore: truncate the best log before the restore whose snapshot file no survivor has.
 
-    Raises InvalidArgument when none or one twice is given, and FailedPrecondition when they are not survivors of one
-    cluster, when their logs contradict each other, when they are enough to go on without a recovery, and when there is
-    no such restore to give up, or a survivor has carried it out."""
+    Raise InvalidArgument if there is no survivor or a duplicate. Raise FailedPrecondition if the survivors belong to
+    different clusters, their logs contradict each other, they still form a quorum, or the restore to abandon does not
+    exist or was applied by a survivor.
+    """
     _check_together(survivors)
     best = max(survivors, key=lambda survivor: (*survivor.rank, survivor.committed, survivor.node_id))
     _check_lineage(best, survivors)
@@ -218,10 +222,11 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
     hopeless = _hopeless_restore(best, survivors)
     if is_majority(len(able), len(voters)) and not hopeless:
         raise FailedPrecondition(
-            f"nothing is lost: {_names(able)} are a majority of the {len(voters)} voters ({_names(voters)}). Start "
-            "them; they elect a leader by themselves. Then remove or replace the others (docs/operations/members.md)"
+            f"nothing is lost: {_names(able)} are a majority of the {len(voters)} voters ({_names(voters)})."
+            " Start them; they elect a leader automatically. Then remove or replace the others"
+            " (docs/operations/members.md)"
             if len(able) > 1
-            else f"nothing is lost: {able[0]} is the only voter. Start it; it leads by itself"
+            else f"nothing is lost: {able[0]} is the only voter. Start it; it becomes the leader automatically"
         )
     if give_up_restore:
         _check_given_up(hopeless, best, survivors)
@@ -239,20 +244,21 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
 
 
 def _hopeless_restore(best: Survivor, survivors: Sequence[Survivor]) -> int:
-    """The index of the first restore in the best log whose snapshot file no survivor has; 0 for none. Not even a
-    majority gets past it."""
+    """Return the index of the first restore in the best log whose snapshot file no survivor has, or 0. Even a majority
+    cannot apply that entry.
+    """
     files = {sha256 for survivor in survivors for sha256 in survivor.files}
     return next((index for index, sha256 in best.restores if sha256 not in files), 0)
 
 
 def _check_given_up(restore: int, best: Survivor, survivors: Sequence[Survivor]) -> None:
     if not restore:
-        raise FailedPrecondition("no restore waits for a file that nobody has, so there is none to give up")
+        raise FailedPrecondition("no restore is waiting for a missing snapshot file, so there is none to give up")
     beyond = [survivor.node_id for survivor in survivors if survivor.committed >= restore]
     if beyond:
         raise FailedPrecondition(
-            f"{_names(beyond)} has carried out the restore that {best.node_id} waits with: leave {best.node_id} out, "
-            "and nothing of the restore is given up"
+            f"{_names(beyond)} already applied the restore that {best.node_id} is waiting for: leave"
+            f" {best.node_id} out, and the restore is preserved"
         )
 
 
@@ -267,18 +273,21 @@ def _names(names: Iterable[str]) -> str:
 
 def _check_together(survivors: Sequence[Survivor]) -> None:
     if not survivors:
-        raise InvalidArgument("name the data folders or the reports of all survivors", field="data-dir")
+        raise InvalidArgument("specify the data directories or the reports of all survivors", field="data-dir")
     ids = [survivor.node_id for survivor in survivors]
     for node_id in ids:
         if ids.count(node_id) > 1:
-            raise InvalidArgument(f"{node_id} is given twice; give each survivor once", field="data-dir")
+            raise InvalidArgument(f"{node_id} is given twice; specify each survivor once", field="data-dir")
     if len({survivor.cluster_name for survivor in survivors}) > 1:
         names = _names({survivor.cluster_name for survivor in survivors})
-        raise FailedPrecondition(f"these are nodes of different clusters ({names}); give those of one")
+        raise FailedPrecondition(
+            f"these nodes belong to different clusters ({names}); specify the nodes of one cluster"
+        )
     for survivor in survivors:
         if all(member.node_id != survivor.node_id for member in survivor.members):
             raise FailedPrecondition(
-                f"{survivor.node_id} is no member by its own log: it never was one, or was removed. Leave it out"
+                f"{survivor.node_id} is not a member according to its own log: it never joined, or was"
+                " removed. Leave it out"
             )
 
 
@@ -288,18 +297,19 @@ def _check_lineage(best: Survivor, survivors: Sequence[Survivor]) -> None:
             case Kinship.SAME:
                 continue
             case Kinship.BEHIND:
-                problem = "was given up in an earlier recovery. Leave it out"
+                problem = "was excluded by an earlier recovery. Leave it out"
             case _:
                 problem = (
-                    f"and {best.node_id} were recovered apart from each other, into two clusters. Decide which one "
-                    "goes on, and leave the other's nodes out"
+                    f"and {best.node_id} were recovered separately, into two clusters. Decide which cluster to"
+                    " keep, and leave the other's nodes out"
                 )
         raise FailedPrecondition(f"{survivor.node_id} {problem}")
 
 
 def _check_histories(best: Survivor, survivors: Sequence[Survivor]) -> None:
-    """Where two logs agree in index and term they are the same log up to there, and the best log holds all that is
-    committed. Disks for which that is not so are not what Raft has written."""
+    """Verify that logs with the same index and term have the same digest, and that the best log holds all committed
+    entries. Raft cannot have written disks that violate this.
+    """
     seen: dict[tuple[int, int], tuple[str, str]] = {}
     known = [(*known, survivor.node_id) for survivor in survivors for known in _known_digests(survivor)]
     for index, term, digest, node_id in sorted(known):
@@ -327,14 +337,14 @@ def _known_digests(survivor: Survivor) -> Iterable[tuple[int, int, str]]:
 
 def _contradiction(one: str, other: str, index: int) -> FailedPrecondition:
     return FailedPrecondition(
-        f"{one} and {other} contradict each other at index {index}, where both should hold the same: one of the disks "
-        "is damaged, or folders of different clusters or times were mixed. Leave out the one you trust less"
+        f"{one} and {other} contradict each other at index {index}, where both must match: one of the disks is"
+        " damaged, or data directories from different clusters or times were mixed. Leave out the one you"
+        " trust less"
     )
 
 
 def _fork(one: Survivor, other: Survivor) -> int | None:
-    """The first index at which two logs that meet have different terms; None when one is a part of the other, or they
-    do not meet."""
+    """Return the first index at which two logs have different terms; None if they agree or do not overlap."""
     begin = max(one.base.index, other.base.index)
     end = min(one.last.index, other.last.index)
     starts = sorted({begin, *(first for first, _ in (*one.runs, *other.runs) if begin < first <= end)})
@@ -360,17 +370,24 @@ def _standing(survivor: Survivor, best: Survivor) -> Standing:
 def recover(
     journal: Journal, *, member: Member, term: int, recovery_id: bytes, given_up_from: int = 0
 ) -> Configuration:
-    """Make `member`, whose journal this is, the only voter of a new membership. One atomic, synced write: a crash
-    leaves the old membership or the new one.
+    """Make `member`, the owner of this journal, the only voter, and return the new configuration.
 
-    term: above every term that anyone may have voted in. recovery_id: ID_BYTES of randomness. given_up_from: see Plan.
-    Returns the new configuration. Raises FailedPrecondition after RECOVERIES_MAX recoveries."""
+    The change is one atomic, synced write, so a crash leaves either the old or the new configuration.
+
+    term: higher than any term in which any node may have voted.
+    recovery_id: ID_BYTES random bytes.
+    given_up_from: as in Plan.
+
+    Raises FailedPrecondition after RECOVERIES_MAX recoveries.
+    """
     assert len(recovery_id) == ID_BYTES, "a recovery's id has a fixed length"
     assert term > journal.getCurrentTerm(), "a recovery begins a later term"
     current = journal.configurations.current
     lineage = current.lineage
     if len(lineage) >= RECOVERIES_MAX * ID_BYTES:
-        raise FailedPrecondition(f"this cluster was recovered {RECOVERIES_MAX} times; restore a backup into a new one")
+        raise FailedPrecondition(
+            f"this cluster has reached the limit of {RECOVERIES_MAX} recoveries; restore a backup into a new cluster"
+        )
     configuration = msgspec.structs.replace(
         current, members=membership.initial([member]).members, promoting=(), lineage=lineage + recovery_id
     )

@@ -1,8 +1,8 @@
-"""Restoring: the log entry that replaces the state, and how a node carries it out (DESIGN.md, "Restoring").
+"""The RESTORE entry, which replaces the state, and how a node applies it (DESIGN.md, "Restoring").
 
-The entry names content by its SHA-256. The content itself is prepared beside the state, as a store, before it is
-needed; a node that comes to the entry without it says so and waits. What it then does depends on the entry, the content
-and the state before it alone, so that it is the same on every node (law 1).
+The entry identifies a snapshot file by its SHA-256. The file's content is staged in advance as a separate store; a node
+that reaches the entry without the content requests it and waits. The result depends only on the entry, the content and
+the previous state, so it is identical on every node (law 1).
 """
 
 from __future__ import annotations
@@ -28,9 +28,11 @@ WRITTEN_PER_BATCH = 256
 
 
 class Restoration(msgspec.Struct, frozen=True, array_like=True):
-    """What a RESTORE entry says. sha256: of the snapshot file. replace_keys: whether the records that a sealed node
-    needs, the seal and the keyring, come from the file; else the present ones stay. preconditions: as of a batch; where
-    one does not hold, nothing is restored.
+    """The payload of a RESTORE entry.
+
+    sha256: the digest of the snapshot file.
+    replace_keys: whether the seal configuration and the keyring come from the file; otherwise the current ones remain.
+    preconditions: as in a batch; if one fails, nothing is restored.
     """
 
     sha256: Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
@@ -39,28 +41,30 @@ class Restoration(msgspec.Struct, frozen=True, array_like=True):
     format: int = FORMAT
 
     def allowed(self, machine: StateMachine) -> bool:
-        """Whether the preconditions hold in the state before the entry."""
+        """Return whether the preconditions hold in the state before the entry."""
         return all(machine.revision(needed.key) == needed.revision for needed in self.preconditions)
 
 
 def encode(restoration: Restoration) -> bytes:
-    """The payload of a RESTORE entry."""
+    """Encode the payload of a RESTORE entry."""
     return msgspec.msgpack.encode(restoration)
 
 
 def decode(entry: Entry) -> Restoration:
-    """What a RESTORE entry says. Raises Fatal."""
+    """Decode a RESTORE entry. Raises Fatal."""
     try:
         restoration = msgspec.msgpack.decode(entry.payload, type=Restoration)
     except MALFORMED as error:
-        raise Fatal(f"committed entry {entry.index} does not decode; the node must not carry on") from error
+        raise Fatal(f"committed entry {entry.index} cannot be decoded; the node must stop") from error
     if restoration.format != FORMAT:
-        raise Fatal(f"committed entry {entry.index} has format {restoration.format}; run the version that knows it")
+        raise Fatal(
+            f"committed entry {entry.index} has format {restoration.format}; run a version that supports this format"
+        )
     return restoration
 
 
 def before_restore(entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
-    """The entries up to the first RESTORE."""
+    """Return the entries before the first RESTORE entry."""
     for position, entry in enumerate(entries):
         if entry.kind is Kind.RESTORE:
             return entries[:position]
@@ -68,9 +72,11 @@ def before_restore(entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
 
 
 def fill(store: Store, records: Iterable[tuple[bytes, bytes]]) -> Iterable[int]:
-    """Put a file's records into a staged store, a batch at a time; yields how many bytes each batch held. Synced when
-    it is exhausted. The sum over those that no restore leaves out is kept with them, so that nobody has to read them
-    again while the state is being exchanged."""
+    """Write a file's records to a staged store in batches, yield each batch's size in bytes, and sync at the end.
+
+    The content hash of the records that every restore includes is stored with them, so that they need not be read again
+    while the state is being replaced.
+    """
     batch: list[tuple[bytes, bytes]] = []
     size = 0
     total = Content()
@@ -90,8 +96,7 @@ def fill(store: Store, records: Iterable[tuple[bytes, bytes]]) -> Iterable[int]:
 
 
 class Restores:
-    """One node's prepared content and the entry that waits for it. want: called with the SHA-256 of content that is
-    needed."""
+    """A node's staged content and pending restores. `want` is called with the SHA-256 of missing content."""
 
     def __init__(self, want: Callable[[bytes], None]) -> None:
         self._want = want
@@ -102,24 +107,24 @@ class Restores:
 
     @property
     def wanted(self) -> bytes:
-        """The SHA-256 of the content that an entry waits for; empty when none does."""
+        """The SHA-256 of the content that an entry is waiting for, or empty bytes."""
         return self._wanted
 
     def has(self, sha256: bytes) -> bool:
-        """Whether this content is prepared."""
+        """Return whether this content is prepared."""
         return self._prepared is not None and self._prepared[0] == sha256
 
     def drop(self) -> Reception | None:
-        """Give the prepared content up, to be discarded by the caller."""
+        """Release the prepared content. The caller must discard it."""
         prepared, self._prepared = self._prepared, None
         return None if prepared is None else prepared[1]
 
     def prepare(self, sha256: bytes, content: Reception) -> None:
-        """Content is ready beside the state: filled, synced and closed."""
+        """Register staged content, which must be complete, synced and closed."""
         self._prepared = sha256, content
 
     def content(self, restoration: Restoration) -> Reception | None:
-        """The prepared content of an entry; None, and `want` is called once, when it is not here."""
+        """Return an entry's prepared content. If it is missing, call `want` once and return None."""
         if self._prepared is not None and self._prepared[0] == restoration.sha256:
             return self._prepared[1]
         if self._wanted != restoration.sha256:
@@ -128,35 +133,35 @@ class Restores:
         return None
 
     def passed(self) -> None:
-        """The state is another one: no entry waits for content."""
+        """Stop waiting for content, because the state was replaced."""
         self._wanted = b""
 
-    # At the leader
+    # Leader only
 
     def appended(self, index: int, on_done: OnChangeDone) -> None:
-        """This node, which leads, has appended a restore."""
+        """Record that this leader appended a RESTORE entry."""
         self._index = index
         self._waiting[index] = on_done
 
     def holds_proposals(self, applied: int) -> bool:
-        """Whether what is queued was evaluated on a state that is about to go."""
+        """Return whether queued proposals must wait, because they were evaluated on a state about to be replaced."""
         return self._index > applied
 
     def refused(self, index: int) -> None:
-        """The restore at `index` changed nothing, because a precondition did not hold."""
+        """Fail the waiter of the restore at `index`, which changed nothing because a precondition failed."""
         on_done = self._waiting.pop(index, None)
         if on_done is not None:
             on_done(Conflict("the keys changed while the restore was prepared; nothing was restored: try again"))
 
     def done(self, index: int) -> None:
-        """The restore at `index` was applied, and the prepared content is the state."""
+        """Resolve the waiter of the restore at `index`, whose content is now the state."""
         self._prepared = None
         on_done = self._waiting.pop(index, None)
         if on_done is not None:
             on_done(index)
 
     def fail(self, error: Callable[[], HoldfastError]) -> None:
-        """This node leads no more, or stops: that is all that waiters learn."""
+        """Fail all waiters, because this node lost leadership or is stopping."""
         self._index = 0
         waiting, self._waiting = self._waiting, {}
         for on_done in waiting.values():
@@ -164,7 +169,7 @@ class Restores:
 
 
 def exchange(content: Reception, *, machine: StateMachine, home: StateHome, entry: Entry) -> list[bytes]:
-    """Carry a RESTORE entry out with its content. Returns the cluster's keys, of the state before and after."""
+    """Apply a RESTORE entry with its content. Return the keys of class CLUSTER in the old and the new state."""
     changed = set(machine.keys(KeyClass.CLUSTER.value))
     _complete(content, machine, entry, decode(entry))
     home.install(content)
@@ -175,15 +180,15 @@ def exchange(content: Reception, *, machine: StateMachine, home: StateHome, entr
 
 
 def _complete(content: Reception, machine: StateMachine, entry: Entry, restoration: Restoration) -> None:
-    """Make prepared content the state after `entry`, short of putting it in place. May be done again after a crash."""
+    """Turn staged content into the state after `entry`, without installing it. Safe to repeat after a crash."""
     store = content.open()
     try:
         if not restoration.replace_keys:
-            # Also where the file has such records and the present state does not.
+            # This also removes such records if the file has them and the current state does not.
             store.delete_range(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END)
-            kept = list(machine.store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END))
-            if kept:
-                store.write(kept)
+            current_records = list(machine.store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END))
+            if current_records:
+                store.write(current_records)
         total = Content(_sum_of(store))
         clear = store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END)
         total.add_all((key[len(DATA) :], stored) for key, stored in clear)
@@ -199,5 +204,5 @@ def _complete(content: Reception, machine: StateMachine, entry: Entry, restorati
 def _sum_of(store: Store) -> bytes:
     total = store.get(RESTORED_SUM)
     if total is None:
-        raise Corruption("the content that was prepared for a restore is not complete; start the node again")
+        raise Corruption("the content staged for a restore is incomplete; restart the node")
     return total

@@ -1,8 +1,9 @@
-"""A replica reads all of its records again, little by little, and compares what they amount to with the number that
-was kept while they were written. That finds what nobody would notice until the record is read: a damaged block (the
-store's own checksums), and a record that was altered under a good checksum.
+"""Scrubbing: a replica gradually rereads all records and compares their content hash with the stored one.
 
-A pass reads the state of one moment; writes go on meanwhile. It keeps replaced files from being removed until it ends.
+This detects damage that would otherwise go unnoticed until a record is read: a corrupt block (through the store's
+checksums), or an altered record with a valid checksum.
+
+A pass reads a point-in-time view while writes continue. Obsolete files cannot be deleted until the pass ends.
 """
 
 from __future__ import annotations
@@ -19,20 +20,20 @@ from holdfast.cluster.raft.timing import Timing
 from holdfast.proto.errors import Corruption
 
 STEP_BYTES = 64 * 1024
-"""Read in one step of the event loop (and one record more)."""
+"""Bytes read per event loop step, plus at most one record."""
 
 RECORD_OVERHEAD_BYTES = 256
-"""What a record counts for beside its own size, so that many small ones are not read too fast."""
+"""Added to each record's size, so that many small records are not read too fast."""
 
 DOUBT_PAUSE_S = 60.0
-"""How long a pass out of turn is not asked for again."""
+"""Minimum interval between unscheduled passes."""
 
 _log = structlog.get_logger(__name__)
 
 
 @dataclass
 class _Pass:
-    """index: of the state that is read. kept: its content as it was kept."""
+    """A pass over the state at `index`. `kept` is the stored content hash, and `found` the one computed so far."""
 
     index: int
     kept: bytes
@@ -42,7 +43,7 @@ class _Pass:
 
 
 class Scrub:
-    """The first pass begins at once, the next `scrub_interval_s` after the end of each."""
+    """Runs scrub passes: the first immediately, and each later one `scrub_interval_s` after the previous one ends."""
 
     def __init__(self, machine: StateMachine, timing: Timing, now_s: float) -> None:
         self._machine = machine
@@ -53,27 +54,27 @@ class Scrub:
         self._budget_bytes = 0.0
         self._budget_at_s = now_s
         self.scrubbed_index = 0
-        """Of the state that the last complete pass has read; 0 before the first."""
+        """The index of the state that the last complete pass read; 0 before the first."""
 
     @property
     def active(self) -> bool:
-        """Whether records are being read."""
+        """Whether a pass is in progress."""
         return self._pass is not None
 
     def hasten(self, now_s: float) -> None:
-        """There is reason for doubt: begin a pass as soon as the one under way has ended."""
+        """Schedule a pass as soon as the current one ends, because the state is suspect."""
         if now_s - self._doubted_s >= DOUBT_PAUSE_S:
             self._doubted_s = now_s
             self._due_s = float("-inf")
 
     def abandon(self) -> None:
-        """The store is about to be exchanged: its records are read from the beginning afterwards."""
+        """Abort the current pass because the store is about to be replaced, and start over afterwards."""
         if self._pass is not None:
             self._pass = None
             self._due_s = float("-inf")
 
     def step(self, now_s: float) -> None:
-        """Read a little more if it is time to. Raises Corruption."""
+        """Read the next records if they are due. Raises Corruption."""
         if self._pass is None and now_s < self._due_s:
             return
         rate = self._timing.scrub_bytes_per_s
@@ -104,9 +105,9 @@ class Scrub:
 
 
 def verify(found: Content, kept: bytes) -> None:
-    """Raises Corruption when the records do not amount to what was kept of them."""
+    """Raise Corruption if the computed content hash differs from the stored one."""
     if found.encoded() != kept:
         raise Corruption(
-            "this node's records are not what was written: one or more were altered, lost or added where they lie. "
-            "The others go on. " + REPLACE
+            "this node's records differ from what was written: one or more were altered, lost or added on"
+            " disk. The other nodes keep running. " + REPLACE
         )

@@ -1,5 +1,8 @@
-"""A snapshot takes the place of the state, and the log begins anew at it. State and log are two stores: what a crash
-between any two steps leaves behind is what `reconcile` understands. DESIGN.md, "Snapshots", says why this is safe."""
+"""Snapshot installation: replaces the state and restarts the log at the snapshot's position.
+
+State and log are separate stores, and `reconcile` recovers from a crash between any two steps. DESIGN.md, "Snapshots",
+explains why this is safe.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +15,11 @@ from holdfast.storage.keys import KeyClass
 
 
 def reconcile(journal: Journal, machine: StateMachine) -> int:
-    """At start: how far the state has applied. It may be behind the log (its writes are not synced) but must be a
-    point on it. An install that was cut short is finished where the state has been exchanged, and forgotten where it
-    has not. Raises Corruption."""
+    """Reconcile the log and the state at startup, and return the applied index.
+
+    The state may be behind the log, because its writes are not synced, but its position must be in the log. An
+    interrupted installation is completed if the state was already replaced, and cancelled otherwise. Raises Corruption.
+    """
     applied = machine.applied
     if journal.announced is not None:
         if applied == journal.announced.at:
@@ -25,23 +30,25 @@ def reconcile(journal: Journal, machine: StateMachine) -> int:
     at = journal.at(applied.index)
     if at is None or (at.term, at.digest) != (applied.term, applied.digest):
         raise Corruption(
-            f"the state stands at index {applied.index} (term {applied.term}), which is not on the log "
-            f"({journal.base.index} to {journal.last_index}): files of different nodes or times were mixed; "
-            "rebuild this node from its peers"
+            f"the state is at index {applied.index} (term {applied.term}), which is not in the log"
+            f" ({journal.base.index} to {journal.last_index}): files from different nodes or times were mixed;"
+            " rebuild this node from its peers"
         )
     return applied.index
 
 
 def install(ready: Receiving, *, journal: Journal, machine: StateMachine, home: StateHome) -> list[bytes]:
-    """Exchange the state and begin the log anew. Nobody else may use either. Returns the keys of the keyed side's own
-    records (class CLUSTER), before and after: it reads them again, as after any change of them."""
+    """Replace the state and restart the log. The caller must have exclusive use of both.
+
+    Return the keys of class CLUSTER in the old and the new state, so that listeners reload those records.
+    """
     at = ready.restart.at
     changed = set(machine.keys(KeyClass.CLUSTER.value))
     journal.announce_restart(ready.restart)
     journal.sync()
     home.install(ready.reception)
     machine.adopt(home.store)
-    assert machine.applied == at, "the snapshot was looked into when it had come"
+    assert machine.applied == at, "the snapshot was verified on arrival"
     journal.restart()
     journal.sync()
     changed.update(machine.keys(KeyClass.CLUSTER.value))

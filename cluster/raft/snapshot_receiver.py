@@ -1,9 +1,7 @@
-"""Receiving a snapshot: chunk after chunk into a folder beside the state, in the worker thread, until all of it is
-there, durable and verified. When and how it is installed is not decided here (`raft.py`,
-`snapshot_install.py`).
+"""Snapshot reception: the worker thread writes chunks to a directory beside the state, then syncs and verifies them.
 
-A reception outlives lost sessions: an offer of the same snapshot is answered with what there is of it. Another offer
-begins anew. Nothing here changes state, log or commit index.
+A reception survives lost sessions: a repeated offer of the same snapshot resumes it, and another snapshot restarts it.
+This module does not change the state, the log or the commit index; `raft.py` and `snapshot_install.py` do.
 """
 
 from __future__ import annotations
@@ -29,8 +27,9 @@ from holdfast.proto.errors import Corruption, HoldfastError, NoSpace, StorageFai
 from holdfast.storage.home import Reception, StateHome, checked_files
 
 SLICE_BYTES = 1024 * 1024
-"""Records read in one job, as `scrub.py` counts them. The worker syncs the log as well: a vote must not wait until
-a whole state has been read."""
+"""Bytes of records verified per job, counted as in `scrub.py`. The same worker syncs the log, and a vote must not wait
+until the whole state has been read.
+"""
 
 _END = object()
 
@@ -40,7 +39,7 @@ _log = structlog.get_logger(__name__)
 
 
 class Receiving:
-    """One snapshot on its way in. expected: the offset of the chunk to come. have: what has been written."""
+    """An incoming snapshot. `expected` is the offset of the next chunk, and `have` the number of bytes written."""
 
     def __init__(self, sender: str, offer: SnapshotOffer, reception: Reception) -> None:
         self.sender = sender
@@ -56,14 +55,14 @@ class Receiving:
         self.verification: Generator[None] | None = None
 
     def discard(self) -> None:
-        """In the worker: remove what was received."""
+        """Remove the received data. Runs in the worker."""
         if self.verification is not None:
             self.verification.close()
         self.reception.discard()
 
 
 class SnapshotReceiver:
-    """One node's receiving. send: to a member's session. term: the current one. on_failure: the disk refused."""
+    """Receives snapshots. `term` returns the current term; `on_failure` is called on a disk error."""
 
     def __init__(
         self,
@@ -85,7 +84,7 @@ class SnapshotReceiver:
 
     @property
     def active(self) -> bool:
-        """Whether a snapshot is on its way in."""
+        """Whether a snapshot is being received."""
         return self._current is not None
 
     @property
@@ -94,7 +93,7 @@ class SnapshotReceiver:
         return self._current if self._current is not None and self._current.verified else None
 
     def offered(self, sender: str, offer: SnapshotOffer) -> None:
-        """A leader offers a snapshot that this node can use. Raises MalformedMessage."""
+        """Handle the offer of a snapshot that this node needs. Raises MalformedMessage."""
         current = self._current
         if current is None or (current.sender, current.id) != (sender, offer.id):
             self.drop()
@@ -103,18 +102,18 @@ class SnapshotReceiver:
             except ValueError as error:
                 raise MalformedMessage(str(error)) from error
             if offer.at.index == 0 or offer.members.index > offer.at.index:
-                raise MalformedMessage("an offer of a snapshot that cannot be")
+                raise MalformedMessage("a snapshot offer has an invalid position")
             _log.info("snapshot_reception_begins", sender=sender, index=offer.at.index)
             current = self._current = Receiving(sender, offer, self._home.receive(files))
         current.attempt = offer.attempt
-        # Chunks of an earlier attempt may be missing: what comes next is what was written last.
+        # Chunks of an earlier attempt may be lost, so the sender resumes after the last written byte.
         self._report(current)
 
     def _report(self, current: Receiving) -> None:
         self._send(current.sender, SnapshotProgress(self._term(), current.id, current.attempt, current.have))
 
     def received(self, sender: str, chunk: SnapshotChunk) -> None:
-        """A chunk. One that is not the next is ignored. Raises MalformedMessage for one that is damaged."""
+        """Handle a chunk, ignoring it if it is out of order. Raise MalformedMessage if it is corrupt."""
         current = self._current
         if current is None or (current.sender, current.id, current.expected) != (sender, chunk.id, chunk.offset):
             return
@@ -122,10 +121,10 @@ class SnapshotReceiver:
         if check_of(chunk.offset, chunk.data) != chunk.check or last != bool(chunk.digest):
             raise MalformedMessage("a chunk of a snapshot was damaged")
         if chunk.offset + len(chunk.data) > current.size or (not chunk.data and not last):
-            raise MalformedMessage("a chunk that is not within its snapshot")
+            raise MalformedMessage("a snapshot chunk is empty or extends beyond the snapshot")
         current.expected += len(chunk.data)
         if last:
-            current.expected += 1  # nothing comes after it, not even the same again
+            current.expected += 1  # ignore all further chunks, including a duplicate of this one
         write = current.reception.write
         self._run_job(lambda: write(chunk.data), lambda error: self._written(current, chunk, error))
 
@@ -145,7 +144,7 @@ class SnapshotReceiver:
             self._go_on_verifying(current, current.verification)
 
     def _put_off(self, current: Receiving, error: HoldfastError) -> None:
-        """The disk does not take the snapshot. The state beside it is as it was, and the leader offers it again."""
+        """Drop a snapshot that the disk rejected. The state is unchanged, and the leader offers the snapshot again."""
         if current is self._current:
             _log.error("snapshot_put_off", sender=current.sender, message=error.message)
             self.drop()
@@ -168,7 +167,7 @@ class SnapshotReceiver:
         if current is not self._current:
             return
         if isinstance(error, Corruption):
-            # The leader offers it again, and the reception begins anew.
+            # The leader repeats the offer, and the reception starts over.
             _log.error("snapshot_was_damaged", sender=current.sender, message=error.message)
             self.drop()
         elif isinstance(error, _PUT_OFF):
@@ -180,7 +179,7 @@ class SnapshotReceiver:
             self._wake()
 
     def drop(self) -> None:
-        """Forget what was received."""
+        """Discard the current reception."""
         if self._current is not None:
             discard, self._current = self._current.discard, None
             self._run_job(discard, self._dropped)
@@ -190,24 +189,26 @@ class SnapshotReceiver:
             self._on_failure(error)
 
     def installed(self) -> None:
-        """The snapshot that was ready is the state now."""
+        """Clean up after the ready snapshot was installed."""
         assert self.ready is not None, "what is installed was ready"
         self._current = None
         self._run_job(self._home.tidy, self._dropped)
 
 
 def _verify(current: Receiving, digest: bytes) -> Generator[None]:
-    """In the worker: make it durable, compare, open it as the node will, and read every record. Stops after each slice,
-    so that other jobs come in between. Raises Corruption."""
+    """Sync the snapshot, check its digest, open it as a store and read every record.
+
+    Runs in the worker, and yields after each slice so that other jobs can run. Raises Corruption.
+    """
     if current.reception.finish() != digest:
-        raise Corruption("the SHA-256 over names, sizes and contents is another one than the leader's")
+        raise Corruption("the snapshot's SHA-256 over names, sizes and contents differs from the leader's")
     store = current.reception.open()
     try:
         machine = StateMachine(store)
         if machine.applied != current.restart.at:
-            raise Corruption("the state stands at another position than was said")
+            raise Corruption("the snapshot's log position differs from the one in the offer")
         if machine.state_digest != current.state_digest:
-            raise Corruption("the state amounts to something else than was said")
+            raise Corruption("the snapshot's state digest differs from the one in the offer")
         found, size = Content(), 0
         for key, stored in machine.records():
             found.replace(key, None, stored)
@@ -216,7 +217,7 @@ def _verify(current: Receiving, digest: bytes) -> Generator[None]:
                 size = 0
                 yield
         verify(found, machine.content)
-        # RocksDB has replayed its log: what it wrote meanwhile is to be durable as well.
+        # RocksDB has replayed its write-ahead log; make the resulting writes durable too.
         store.sync()
     finally:
         store.close()

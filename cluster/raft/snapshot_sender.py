@@ -1,10 +1,9 @@
-"""Sending snapshots: what a leader does for members that need entries which it has trimmed.
+"""Snapshot transfer from the leader to members that need compacted entries.
 
-One member is served at a time, from a copy of the state. The copy is made in the worker thread while nothing is
-applied, so that its position is known; parts of it are read there too. The snapshot leaves in chunks, inside a window
-that the member's acknowledgements move and no faster than the rate. A transfer without progress is offered again: the
-answer says what the member has, so that nothing is sent twice after a lost session. Only bytes that a member did not
-have before are progress: one whose disk hangs answers every offer.
+One member is served at a time, from a copy of the state. The worker thread creates the copy while applying is paused,
+so its position is known, and also reads it. Chunks are sent within an acknowledgement window and a rate limit. A
+stalled transfer is offered again, and the response says how much the member has, so nothing is resent after a lost
+session. Only new bytes count as progress, because a member with a hung disk still responds to every offer.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.storage.home import StateCopy, StateHome, digest_of_names
 
 _HURRY = 0.5
-"""From which lag of the log behind a snapshot on it is sent as fast as it can be."""
+"""The fraction of the log lag limit above which a snapshot is sent without a rate limit."""
 
 _log = structlog.get_logger(__name__)
 
 
 def check_of(offset: int, data: bytes) -> int:
-    """The checksum of a chunk."""
+    """Return the checksum of a chunk."""
     return zlib.crc32(data, zlib.crc32(offset.to_bytes(8, "big")))
 
 
@@ -54,11 +53,11 @@ class Snapshot:
 
     @property
     def read_until(self) -> int:
-        """The offset up to which it was read: nobody has more."""
+        """The highest offset read so far; no member can have more."""
         return self._digested
 
     def read(self, offset: int, size: int) -> tuple[bytes, bytes]:
-        """A part of the stream, and with its last part the digest of all of it."""
+        """Return a chunk of the stream and, with the last chunk, the digest of the whole stream."""
         data = self.copy.read(offset, size)
         assert offset <= self._digested, "a snapshot is read from its beginning"
         self._digest.update(data[self._digested - offset :])
@@ -68,8 +67,12 @@ class Snapshot:
 
 @dataclass
 class _Transfer:
-    """To one member. begun: it has answered the offer. acknowledged, next: offsets. goal: what it must have
-    acknowledged at `judged_s`, or it is another one's turn."""
+    """A transfer to one member.
+
+    begun: the member has responded to the offer.
+    acknowledged, next: byte offsets.
+    goal: the offset that the member must acknowledge by `judged_s` to keep its turn.
+    """
 
     member: str
     attempt: int = 0
@@ -82,7 +85,7 @@ class _Transfer:
 
 
 class SnapshotSender:
-    """One term's sending. send: hands a message to a member's session. on_failure: the disk refused."""
+    """Sends snapshots during one term. `on_failure` is called on a disk error."""
 
     def __init__(
         self,
@@ -123,16 +126,16 @@ class SnapshotSender:
 
     @property
     def holds_from(self) -> int | None:
-        """The log must be kept from above this index on while a transfer is under way, or it would be for nothing."""
+        """The index above which the log must be retained, so that the receiver can continue after the snapshot."""
         return self._snapshot.at.index if self._snapshot is not None else None
 
     @property
     def active(self) -> bool:
-        """Whether a snapshot is made, kept or sent."""
+        """Whether a snapshot is being created, retained or sent."""
         return self._snapshot is not None or self._transfer is not None
 
     def step(self, progress: Mapping[str, Progress], now_s: float) -> None:
-        """Go on with what there is to do."""
+        """Start, advance or end transfers."""
         waiting = {name: p for name, p in progress.items() if p.needs_snapshot and not p.lost_entries}
         heard_s = now_s - self._timing.away_s
         connected = [name for name, p in waiting.items() if p.connected and p.contact_s >= heard_s]
@@ -146,8 +149,8 @@ class SnapshotSender:
             self._transfer = self._next_turn(connected)
         if self._busy or self.copier.busy:
             return
-        # Whoever lost its session finds the same snapshot when it is back soon, and goes on where it was. But the log
-        # is not held for ever for a snapshot that does not arrive.
+        # A member that reconnects soon resumes the same snapshot, but the log is not retained indefinitely for a
+        # transfer that makes no progress.
         if self._snapshot is None:
             self._used_s = now_s
         if not waiting or now_s - self._used_s > self._timing.snapshot_keep_s:
@@ -160,15 +163,15 @@ class SnapshotSender:
             _log.warning(
                 "snapshot_outrun",
                 member=self._transfer.member,
-                advice="the log grows faster than this member takes a snapshot, which begins anew: see to the link to "
-                "it and to its disk",
+                advice="the log grows faster than this member receives the snapshot, so the transfer restarts: check"
+                " the member's network link and disk",
             )
             self._drop_snapshot()
         else:
             self._go_on(self._snapshot, self._transfer, now_s)
 
     def _next_turn(self, waiting: Sequence[str]) -> _Transfer:
-        """The turn of the member that had none for the longest time; of those that had none, voters first."""
+        """Start a transfer to the least recently served member; among those never served, voters go first."""
         voters = self._journal.configurations.voters
         member = min(waiting, key=lambda name: (self._turns.get(name, 0), name not in voters, name))
         self._turn += 1
@@ -176,7 +179,7 @@ class SnapshotSender:
         return _Transfer(member)
 
     def _is_stuck(self, transfer: _Transfer, now_s: float) -> bool:
-        """Whether a member has got too little of the snapshot for too long, or has all of it and is busy with that."""
+        """Return whether the member missed its progress goal, or has the whole snapshot and is still processing it."""
         if now_s < transfer.judged_s:
             return False
         stuck = transfer.acknowledged < transfer.goal
@@ -201,7 +204,7 @@ class SnapshotSender:
     def _drop_snapshot(self) -> None:
         if self._snapshot is not None:
             copy, self._snapshot = self._snapshot.copy, None
-            self._transfer = None  # its offsets were this snapshot's
+            self._transfer = None  # its offsets refer to this snapshot
             self._have.clear()
             self._run_job(copy.discard, self._done_with)
 
@@ -210,7 +213,7 @@ class SnapshotSender:
             self._on_failure(error)
 
     def end(self) -> None:
-        """The term of leading is over."""
+        """Stop sending, because leadership has ended."""
         self._ended = True
         self._transfer = None
         if not self._busy and not self.copier.busy:
@@ -242,7 +245,7 @@ class SnapshotSender:
             self._read(snapshot, transfer, transfer.next)
 
     def _may_send(self, snapshot: Snapshot, now_s: float) -> bool:
-        """A bucket that holds two chunks fills at the rate. The rate ends where the log would outrun the snapshot."""
+        """Apply the rate limit, a token bucket of two chunks, unless the log is about to outrun the snapshot."""
         if lag(self._journal, self._limits, snapshot.at.index) > _HURRY:
             return True
         chunk = self._limits.snapshot_chunk_bytes
@@ -272,7 +275,7 @@ class SnapshotSender:
         self._run_job(lambda: parts.append(snapshot.read(offset, self._limits.snapshot_chunk_bytes)), done)
 
     def progressed(self, member: str, message: SnapshotProgress, now_s: float) -> None:
-        """The member says what it has."""
+        """Handle a member's progress report."""
         transfer, snapshot = self._transfer, self._snapshot
         if (
             transfer is None
@@ -289,7 +292,7 @@ class SnapshotSender:
             transfer.next = max(transfer.next, message.have)
         else:
             return
-        # One that has all of it may need long to verify it.
+        # A member that has the whole snapshot may need a long time to verify it.
         if message.have > self._have.get(member, 0) or message.have == snapshot.size:
             self._have[member] = message.have
             self._used_s = now_s

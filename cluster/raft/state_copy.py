@@ -1,8 +1,7 @@
-"""A copy of the state at a known position, for whoever sends it somewhere: to a member (`snapshot_sender.py`) or to a
-file.
+"""Copies of the state at a known position, for a member (`snapshot_sender.py`) or a snapshot file.
 
-The memtable is flushed ahead, in the worker. Then the copy is made there too, and nothing is applied meanwhile, so
-that its position is known.
+The worker first flushes the memtable and then creates the copy. Applying is paused during the second step, so that the
+copy's position is known.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ OnCopied = Callable[[Position, bytes, StateCopy], None]
 
 @dataclass(frozen=True)
 class CopiedState:
-    """A copy of the state at `at`, and the members then. To be discarded by whoever asked for it."""
+    """A copy of the state at `at`, with the configuration at that position. The caller must discard it."""
 
     at: Position
     members: Configuration
@@ -30,8 +29,12 @@ class CopiedState:
 
 
 class Copier:
-    """Makes copies, one at a time. purpose: names the place of the copy, so that those of two purposes can exist at a
-    time. on_failure: the disk refused. copying: nothing may be applied."""
+    """Creates one copy at a time.
+
+    purpose: names the copy's directory, so that copies for different purposes can coexist.
+    on_failure: called on a disk error.
+    copying: while True, no entry may be applied.
+    """
 
     def __init__(
         self,
@@ -51,7 +54,7 @@ class Copier:
         self.copying = False
 
     def copy(self, on_copied: OnCopied, *, wanted: Callable[[], bool] = lambda: True) -> None:
-        """Make a copy. wanted: looked at once more before it is made."""
+        """Create a copy, unless `wanted` returns False after the flush."""
         assert not self.busy, "one copy at a time"
         self.busy = True
         self._run_job(self._home.prepare, lambda error: self._prepared(on_copied, wanted, error))

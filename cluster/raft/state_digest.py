@@ -1,12 +1,13 @@
-"""What a state amounts to, in a few bytes, so that replicas can be compared at every index.
+"""Digests of the state, with which replicas can be compared at every index.
 
-*Content* is the sum, modulo 2^256, of a hash of each record. It can be kept current with each change (the record that
-goes is subtracted, the one that comes is added) and worked out anew from the records in any order. Kept on one side and
-worked out on the other, it must give the same number: that shows a record that was altered where it lies. Wherever the
-kept numbers of two replicas differ, their records do.
-*Outcomes* rolls over what every batch did: applied, conflicted or known already.
+The *content* hash is the sum, modulo 2^256, of a hash of each record. It is updated incrementally (subtract the old
+record, add the new one) and can be recomputed from the records in any order. A mismatch between the stored and the
+recomputed sum reveals a record that was altered on disk. If the stored sums of two replicas differ, so do their
+records.
 
-Both find accidents (disks, memory, faults in the program), not an attacker, who could write a fitting digest.
+The *outcomes* hash is a rolling hash over the outcome of every batch: applied, conflicted or duplicate.
+
+Both detect accidents (disks, memory, bugs), not an attacker, who could write a matching digest.
 """
 
 from __future__ import annotations
@@ -25,14 +26,14 @@ _INDEX = struct.Struct(">Q")
 
 
 def record_hash(key: bytes, stored: bytes) -> int:
-    """What one record, as it is stored, adds to the content."""
+    """Return a stored record's contribution to the content hash."""
     state = hashlib.blake2b(_KEY.pack(len(key)) + key, digest_size=CONTENT_BYTES)
     state.update(stored)
     return int.from_bytes(state.digest(), "big")
 
 
 class Content:
-    """The sum over a set of records."""
+    """The content hash of a set of records."""
 
     __slots__ = ("_sum",)
 
@@ -40,7 +41,7 @@ class Content:
         self._sum = int.from_bytes(encoded, "big")
 
     def replace(self, key: bytes, before: bytes | None, after: bytes | None) -> None:
-        """A record changed, came (`before` is None) or went (`after` is None)."""
+        """Account for a record that was changed, created (`before` is None) or deleted (`after` is None)."""
         if before is not None:
             self._sum -= record_hash(key, before)
         if after is not None:
@@ -48,16 +49,16 @@ class Content:
         self._sum %= _MODULUS
 
     def add_all(self, records: Iterable[tuple[bytes, bytes]]) -> None:
-        """Take in records that were not there."""
+        """Add new records."""
         self._sum = (self._sum + sum(record_hash(key, stored) for key, stored in records)) % _MODULUS
 
     def encoded(self) -> bytes:
-        """The sum, in CONTENT_BYTES bytes."""
+        """Return the sum as CONTENT_BYTES bytes."""
         return self._sum.to_bytes(CONTENT_BYTES, "big")
 
 
 def roll(outcomes: bytes, index: int, results: Sequence[Outcome]) -> bytes:
-    """The digest of all outcomes after those of the entry at `index`."""
+    """Return the outcomes hash after the entry at `index`."""
     state = hashlib.blake2b(outcomes, digest_size=DIGEST_BYTES)
     state.update(_INDEX.pack(index))
     for outcome in results:
@@ -71,10 +72,10 @@ def roll(outcomes: bytes, index: int, results: Sequence[Outcome]) -> bytes:
 
 
 def roll_restore(outcomes: bytes, index: int, sha256: bytes) -> bytes:
-    """The digest of all outcomes after an entry at `index` that replaced all records by those of a file."""
+    """Return the outcomes hash after a RESTORE entry at `index`."""
     return hashlib.blake2b(outcomes + _INDEX.pack(index) + b"r" + sha256, digest_size=DIGEST_BYTES).digest()
 
 
 def together(outcomes: bytes, content: bytes) -> bytes:
-    """The digest that replicas compare."""
+    """Combine both hashes into the state digest that replicas compare."""
     return hashlib.blake2b(outcomes + content, digest_size=DIGEST_BYTES).digest()

@@ -1,16 +1,16 @@
-"""The replicated state: ciphertext records under ciphertext names. Knows no clock, no randomness and no key (law 1).
+"""The replicated state machine: encrypted records under encrypted names. It uses no clock, randomness or key (law 1).
 
-    "d" physical key                     -> revision (8 bytes, big-endian), value
-    "r" request key                      -> cluster time (8 bytes), response
-    "t" cluster time (8 bytes) request key -> empty: request records in the order of time, for pruning
-    "m"                                  -> how far it has applied (`AppliedMeta`)
-    "c"                                  -> the configuration at that point
-    "s"                                  -> only in a state that was restored: see `take_over`
+    "d" physical key                       -> revision (8 bytes, big-endian), value
+    "r" request key                        -> cluster time (8 bytes), response
+    "t" cluster time (8 bytes) request key -> empty: an index of request records by time, for pruning
+    "m"                                    -> the applied position (`AppliedMeta`)
+    "c"                                    -> the configuration at that position
+    "s"                                    -> only in a restored state: see `take_over`
 
-A record's revision is the index of the entry that wrote it, or `AppliedMeta.ahead` more.
+A record's revision is the index of the entry that wrote it, plus `AppliedMeta.ahead`.
 
-Every chunk of entries is one atomic write of data and `AppliedMeta`, which holds the digests of `state_digest.py`. The
-write is not synced: after a crash the log is applied again from wherever the store stands.
+Each chunk of entries is applied in one atomic write of the data and `AppliedMeta`, which holds the digests of
+`state_digest.py`. The write is not synced: after a crash, the log is replayed from the stored position.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from holdfast.storage.keys import KeyClass, successor
 from holdfast.storage.store import Store
 
 REQUEST_WINDOW_MS = 120_000
-"""How long a request id is remembered, in cluster time. A retry must come well before (core refuses older ones)."""
+"""How long a request id is retained, in cluster time. Retries must arrive well within it; core rejects older ones."""
 
 PRUNED_PER_APPLY_MAX = 1024
-"""Expired request records removed in one apply."""
+"""Maximum number of expired request records removed per apply."""
 
 DATA = b"d"
 _REQUEST = b"r"
@@ -49,21 +49,20 @@ _U64 = struct.Struct(">Q")
 FORMAT = 2
 
 DIGESTS_KEPT = 4096
-"""For how many of the latest entries the state's digest is remembered, so that it can be compared."""
+"""The number of recent entries whose state digest is retained for comparison."""
 
 _Content = Annotated[bytes, msgspec.Meta(min_length=CONTENT_BYTES, max_length=CONTENT_BYTES)]
 
 
 class AppliedMeta(msgspec.Struct, frozen=True, array_like=True):
-    """How far the state machine has come.
+    """The state machine's header.
 
-    at: the last entry applied.
-    outcomes, content: the digests of all outcomes and of all records there.
-    restored_at: the revision at which the state was replaced last; 0 when it never was. Every record counts as written
-        there or later.
+    at: the last applied entry.
+    outcomes, content: the outcomes hash and the content hash at that entry.
+    restored_at: the revision of the last restore, or 0. It is the minimum revision of every record.
     keys_replaced_at: the last entry that also replaced the seal and the keyring.
-    ahead: by how much revisions are ahead of the log's indexes. Grows when records come from another cluster, so that
-        what is written here has higher revisions than all of them.
+    ahead: the offset of revisions from log indexes. It grows when records are replicated from another cluster, so that
+        local writes get higher revisions than all of them.
     """
 
     format: int = FORMAT
@@ -77,33 +76,33 @@ class AppliedMeta(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True)
 class Chunk:
-    """What applying a run of entries did: the outcomes of each entry's batches, and the keys that changed."""
+    """The result of applying consecutive entries: the outcomes of each entry's batches, and the changed keys."""
 
     outcomes: list[list[Outcome]]
     changed: list[bytes]
 
 
 class StateMachine:
-    """Applies entries to a store. Raises Fatal when an entry cannot be applied: replicas that carry on would differ."""
+    """Applies entries to a store. Raises Fatal if an entry cannot be applied, because continuing would diverge."""
 
     request_window_ms = REQUEST_WINDOW_MS
-    """See there. All replicas must have the same."""
+    """Must be identical on all replicas."""
 
     def __init__(self, store: Store) -> None:
         self.adopt(store)
 
     def adopt(self, store: Store) -> None:
-        """Go on with another store, as it stands."""
+        """Switch to another store and load its header."""
         self._store = store
         stored = store.get(_META)
         try:
             self._meta = AppliedMeta() if stored is None else msgspec.msgpack.decode(stored, type=AppliedMeta)
         except MALFORMED as error:
-            raise Corruption("the state's header does not decode; rebuild this node from its peers") from error
+            raise Corruption("the state's header cannot be decoded; rebuild this node from its peers") from error
         if self._meta.format != FORMAT:
             raise Corruption(
-                f"the state was written by another version, in format {self._meta.format}; this one reads {FORMAT}: "
-                "start that version again; nothing was changed"
+                f"the state was written by another version, in format {self._meta.format}, but this version"
+                f" reads format {FORMAT}: start that version again; nothing was changed"
             )
         if stored is None and store.seek(b"") is not None:
             raise Corruption("the state has records but no header; rebuild this node from its peers")
@@ -122,17 +121,17 @@ class StateMachine:
 
     @property
     def ahead(self) -> int:
-        """By how much revisions are ahead of the log's indexes."""
+        """The offset of revisions from log indexes."""
         return self._meta.ahead
 
     @property
     def last_revision(self) -> int:
-        """How far revisions have come."""
+        """The revision of the last applied entry."""
         return self._meta.at.index + self._meta.ahead
 
     @property
     def restored_at(self) -> int:
-        """The revision at which the state was replaced last; 0 when it never was."""
+        """The revision of the last restore, or 0."""
         return self._meta.restored_at
 
     @property
@@ -142,30 +141,29 @@ class StateMachine:
 
     @property
     def state_digest(self) -> bytes:
-        """What the state at `applied` amounts to: equal on every replica that has come as far."""
+        """The digest of the state at `applied`; equal on every replica at that index."""
         return together(self._meta.outcomes, self._meta.content)
 
     def digest_at(self, index: int) -> bytes | None:
-        """The state's digest after the entry at `index`; None when it is not remembered."""
+        """Return the state digest after the entry at `index`, or None if it is not retained."""
         return self._digests.get(index)
 
     @property
     def content(self) -> bytes:
-        """The kept sum over all records."""
+        """The stored content hash of all records."""
         return self._meta.content
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
-        """All records as they are stored at the time of the call: what `content` is the sum of."""
+        """Iterate over a point-in-time view of all stored records, which `content` is the hash of."""
         for key, stored in self._store.scan(DATA, successor(DATA)):
             yield key[len(DATA) :], stored
 
     def stored_after(self, after: bytes, until: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """The records as they are stored at the time of the call, whose keys sort after `after` and not after `until`;
-        None: to the last."""
+        """Iterate over a point-in-time view of the stored records with keys in (`after`, `until`]; None is unbounded."""
         return self.stored_between(after + b"\x00", None if until is None else until + b"\x00")
 
     def stored_between(self, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-        """The same for keys from `start` on and before `end`."""
+        """Iterate over a point-in-time view of the stored records with keys in [`start`, `end`); None is unbounded."""
         for key, stored in self._store.scan(DATA + start, successor(DATA) if end is None else DATA + end):
             yield key[len(DATA) :], stored
 
@@ -176,35 +174,35 @@ class StateMachine:
         return level_of(None if record is None else record.value)
 
     def get(self, key: bytes) -> Record | None:
-        """The record under a physical key."""
+        """Return the record under a physical key, or None."""
         stored = self._store.get(DATA + key)
         if stored is None:
             return None
         return Record(stored[8:], max(int.from_bytes(stored[:8], "big"), self._meta.restored_at))
 
     def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """The values of the records under several physical keys."""
+        """Return the values under several physical keys."""
         stored = self._store.get_all([DATA + key for key in keys])
-        return [None if one is None else one[8:] for one in stored]
+        return [None if value is None else value[8:] for value in stored]
 
     def keys(self, prefix: bytes) -> list[bytes]:
-        """The physical keys that begin with a prefix."""
+        """Return the physical keys that start with a prefix."""
         end = successor(DATA + prefix)
         return [key[len(DATA) :] for key, _ in self._store.scan(DATA + prefix, end)]
 
     def scan(self, after: bytes, limit: int) -> list[tuple[bytes, Record]]:
-        """Records in key order (see Consensus)."""
-        found: list[tuple[bytes, Record]] = []
+        """Return a page of records in key order, as `Consensus.scan` describes."""
+        records: list[tuple[bytes, Record]] = []
         size = 0
         for key, stored in self._store.scan(DATA + after + b"\x00" if after else DATA, successor(DATA)):
-            found.append((key[len(DATA) :], Record(stored[8:], self.revision_of(stored))))
+            records.append((key[len(DATA) :], Record(stored[8:], self.revision_of(stored))))
             size += len(stored)
-            if len(found) >= limit or size >= SCAN_BYTES_MAX:
+            if len(records) >= limit or size >= SCAN_BYTES_MAX:
                 break
-        return found
+        return records
 
     def duplicate_of(self, request_key: bytes) -> bytes | None:
-        """The recorded response of a request id that is still remembered."""
+        """Return the recorded response of a request id, unless its record has expired."""
         return self._remembered(request_key, self._meta.at.cluster_time_ms)
 
     def sync(self) -> None:
@@ -230,20 +228,20 @@ class StateMachine:
             del self._digests[index]
 
     def stored(self, key: bytes) -> bytes | None:
-        """A record as it is stored."""
+        """Return a record in its stored form, or None."""
         return self._store.get(DATA + key)
 
     def revision(self, key: bytes) -> int:
-        """The revision of a record; 0 when there is none."""
+        """Return the revision of a record, or 0 if it does not exist."""
         stored = self.stored(key)
         return 0 if stored is None else self.revision_of(stored)
 
     def revision_of(self, stored: bytes) -> int:
-        """The revision of a stored record."""
+        """Return the revision of a record in its stored form."""
         return max(int(_U64.unpack_from(stored)[0]), self._meta.restored_at)
 
     def has_expired(self, recorded_ms: int, now_ms: int) -> bool:
-        """Whether a request is forgotten that was recorded then."""
+        """Return whether a request record written at `recorded_ms` has expired."""
         return now_ms - recorded_ms > self.request_window_ms
 
     def _remembered(self, request_key: bytes, now_ms: int) -> bytes | None:
@@ -253,11 +251,11 @@ class StateMachine:
         return stored[8:]
 
     def _expired(self, now_ms: int, renewed: dict[bytes, tuple[int, bytes]]) -> list[bytes]:
-        """Keys of request records to remove. Which records *count* is decided by cluster time alone, in the same way
-        on every replica; this only gives the space back, a bounded amount at a time.
+        """Return a bounded number of keys of expired request records to delete.
 
-        It goes on where it was: a store keeps what was removed for a while, and to walk over that again in every apply
-        costs more with every write."""
+        Expiry depends only on cluster time and is identical on every replica; deletion only reclaims space. The scan
+        resumes where it stopped, because rescanning the store's tombstones would make every apply slower than the last.
+        """
         if now_ms <= self.request_window_ms:
             return []
         keys: list[bytes] = []
@@ -265,11 +263,11 @@ class StateMachine:
         if self._pruned_to >= end:
             return []
         scan = self._store.scan(self._pruned_to, end)
-        found = [index_key for index_key, _ in islice(scan, PRUNED_PER_APPLY_MAX)]
-        # What this apply adds may be older than the window as well, when its entries span so much time.
+        index_keys = [index_key for index_key, _ in islice(scan, PRUNED_PER_APPLY_MAX)]
+        # Records added by this apply may already be expired, if its entries span more than the window.
         added = (_REQUEST_TIME + _U64.pack(time_ms) for time_ms, _ in renewed.values())
-        self._pruned_to = min(found[-1] if len(found) == PRUNED_PER_APPLY_MAX else end, *added, end)
-        for index_key in found:
+        self._pruned_to = min(index_keys[-1] if len(index_keys) == PRUNED_PER_APPLY_MAX else end, *added, end)
+        for index_key in index_keys:
             keys.append(index_key)
             request_key = index_key[9:]
             stored = self._store.get(_REQUEST + request_key)
@@ -281,10 +279,13 @@ class StateMachine:
 def take_over(
     store: Store, machine: StateMachine, entry: Entry, *, keys_replaced: bool, sha256: bytes, content: bytes
 ) -> None:
-    """Give a store that holds other records the place of a machine's state after `entry`, which replaces all records.
-    sha256: of the file that they came from. content: the sum over them.
+    """Write the header that makes `store` the state after the RESTORE entry `entry`.
 
-    Request records are not taken over: what they say was done is gone, so that a retry must do it again."""
+    sha256: the digest of the snapshot file.
+    content: the content hash of the store's records.
+
+    Request records are not carried over: their effects are gone, so a retry must execute again.
+    """
     before = machine._meta  # noqa: SLF001 - the two are one
     position = Position(entry.index, entry.term, entry.cluster_time_ms, entry.digest)
     outcomes = roll_restore(before.outcomes, entry.index, sha256)
@@ -299,10 +300,11 @@ def take_over(
 
 
 class _Run:
-    """One apply: what its entries have changed so far, over the store as it was before.
+    """One apply: an overlay of the changes so far on top of the store.
 
-    records: as they will be stored; None for those that go. digests: of the state after each entry. revised: the
-    cluster's own records when all may have other revisions now.
+    records: the records in their stored form; None for a deletion.
+    digests: the state digest after each entry.
+    revised: the keys of class CLUSTER, if the revisions of all records may have changed.
     """
 
     def __init__(self, machine: StateMachine, meta: AppliedMeta) -> None:
@@ -321,13 +323,13 @@ class _Run:
         """Apply one entry."""
         at = self.meta.at
         if entry.index != at.index + 1 or entry.term < at.term or entry.cluster_time_ms < at.cluster_time_ms:
-            raise Fatal(f"entry {entry.index} does not follow what was applied ({at.index})")
+            raise Fatal(f"entry {entry.index} does not follow the last applied entry ({at.index})")
         outcomes: list[Outcome] = []
         if entry.kind is Kind.BATCHES:
             try:
                 batches = split_batches(entry.payload)
             except MALFORMED as error:
-                raise Fatal(f"committed entry {entry.index} does not decode; the node must not carry on") from error
+                raise Fatal(f"committed entry {entry.index} cannot be decoded; the node must stop") from error
             outcomes = [self._batch(batch, entry) for batch in batches]
         elif entry.kind is Kind.MEMBERSHIP:
             self._configuration = entry.payload
@@ -363,10 +365,10 @@ class _Run:
             self.requests[batch.request.key] = (entry.cluster_time_ms, batch.request.response)
 
     def _replicate(self, replicated: Replicated, entry: Entry) -> None:
-        """What another cluster did, with its revisions. Those of this one go on above them."""
+        """Apply another cluster's changes with their original revisions. Local revisions continue above them."""
         for change in replicated.changes:
             self._write(change.revision, change, entry)
-        if replicated.restored_at != self._restored_at:  # which is a revision that all older records have
+        if replicated.restored_at != self._restored_at:  # the minimum revision of all records
             self.revised = self._machine.keys(KeyClass.CLUSTER.value)
             self._restored_at = replicated.restored_at
         self._ahead = max(self._ahead, replicated.revision - entry.index)
@@ -393,7 +395,7 @@ class _Run:
         return None if self._machine.has_expired(recorded[0], now_ms) else recorded[1]
 
     def writes(self) -> tuple[list[tuple[bytes, bytes]], list[bytes]]:
-        """The puts and deletes of this run."""
+        """Return the puts and deletes of this run."""
         puts: list[tuple[bytes, bytes]] = []
         deletes: list[bytes] = []
         for key, record in self.records.items():

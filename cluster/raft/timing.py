@@ -1,4 +1,4 @@
-"""The module's times and limits. Nothing in consensus waits or queues without one of these."""
+"""Timeouts and limits of the consensus module. Every wait and every queue is bounded by one of them."""
 
 from __future__ import annotations
 
@@ -10,34 +10,34 @@ MIB = 1024 * KIB
 
 @dataclass(frozen=True)
 class Timing:
-    """Durations in seconds.
+    """Durations in seconds, and rates.
 
-    heartbeat_s: how often a leader shows itself. idle_heartbeat_s: the same while nobody writes or reads.
-    election_min_s, election_max_s: a follower without contact with a leader for a random time in between campaigns.
-        Within `election_min_s` of such contact, or of its own start, it gives no vote. Leases depend on that promise,
-        also across a restart, so no setting changes it.
+    heartbeat_s: the heartbeat interval.
+    idle_heartbeat_s: the heartbeat interval while there are no reads or writes.
+    election_min_s, election_max_s: the range of the randomized election timeout. A node grants no vote within
+        `election_min_s` of leader contact or of its own start. Leases depend on that promise, also across a restart, so
+        no setting changes it.
     silence_tolerance_s: added to the election timeout while the session to the leader is open, and to `step_down_s`
         while sessions to a quorum are open: a silent peer with an open session is probably only slow.
-    quorum_timeout_s: after a silence of this long what a node receives counts as old until it is shown to be fresh.
-    step_down_s: a leader that has not been in contact with a quorum for this long steps down. Longer than an election
-        takes, so that a leader that is only short of processor time keeps its office; reads do not rest on it.
-    transfer_timeout_s: how long a leader holds proposals back for a transfer before it gives the transfer up.
-    transfer_backoff_s: how long an ineligible leader takes proposals again between two attempts to hand over.
-    leader_lease: whether a leader answers reads under its lease; otherwise a quorum is asked for each (ReadIndex).
-    disk_stall_s: a leader whose sync takes longer steps down: it can acknowledge nothing.
-    stop_s: how long a node that stops waits for a sync under way.
-    snapshot_bytes_per_s: how fast a snapshot is sent at most, so that writes hardly notice it.
-    snapshot_retry_s: a snapshot that makes no progress for this long is offered again.
-    snapshot_keep_s: how long a snapshot is kept of which no member gets anything more.
-    snapshot_turn_s: a member that takes less than a window of a snapshot in this time lets the next one have its turn.
-    away_s: a member without contact for this long does not keep the log from being trimmed.
-    state_compare_s: how often the leader has the replicas' states compared.
-    scrub_interval_s: how long after reading all of its records a node begins again. scrub_bytes_per_s: how fast.
-    server_stabilization_s: how long a learner must have been healthy before it votes, where autopilot's configuration
-        does not say.
-    commit_lag_s: what was committed last is announced with the next entries, or alone when none came for this long.
-    tick_s: how often a tick looks after what need not follow at once from each message and call.
-    rest_s: how much longer that may wait while there is nothing of the kind.
+    quorum_timeout_s: after a silence of this length, received messages count as stale until proved fresh.
+    step_down_s: a leader without quorum contact for this long steps down. It is longer than an election, so that a
+        leader that is only short of CPU stays leader; reads do not depend on it.
+    transfer_timeout_s: how long a leader pauses proposals for a leadership transfer before aborting it.
+    transfer_backoff_s: how long an ineligible leader accepts proposals between two transfer attempts.
+    leader_lease: whether a leader serves reads under its lease; otherwise every read needs a quorum round (ReadIndex).
+    disk_stall_s: a leader whose sync takes longer steps down, because it cannot acknowledge writes.
+    stop_s: how long a stopping node waits for a sync in progress.
+    snapshot_bytes_per_s: the rate limit of snapshot transfers, which protects write latency.
+    snapshot_retry_s: a snapshot transfer that stalls for this long is offered again.
+    snapshot_keep_s: how long a snapshot is retained while no member makes progress with it.
+    snapshot_turn_s: a member that receives less than one window in this time yields to the next member.
+    away_s: a member without contact for this long no longer holds back log compaction.
+    state_compare_s: the interval between comparisons of the replicas' state digests.
+    scrub_interval_s, scrub_bytes_per_s: the pause between scrub passes, and their read rate.
+    server_stabilization_s: the default for how long a learner must be healthy before it is promoted.
+    commit_lag_s: how long a new commit index waits for the next entries before it is announced separately.
+    tick_s: the minimum interval between runs of maintenance work.
+    rest_s: how much longer maintenance may wait while the node is idle.
     """
 
     heartbeat_s: float = 0.06
@@ -77,25 +77,26 @@ class Timing:
 
 @dataclass(frozen=True)
 class Limits:
-    """Counts and bytes.
+    """Limits on counts and sizes.
 
-    queue_*: proposals waiting to be appended; beyond, `Overloaded`.
+    queue_*: proposals waiting to be appended; further proposals fail with `Overloaded`.
     group_*: proposals that share one log entry.
-    groups_in_flight: such entries that may be on their way to the quorum; what is proposed meanwhile shares the next.
-        (A full group does not wait.)
-    uncommitted_bytes: payload appended and not yet committed; beyond, proposals stay queued.
-    reads: read barriers waiting; beyond, `Overloaded`.
-    append_bytes: payload of one AppendEntries (one entry may exceed it alone).
-    window_*: what is sent to a follower and not yet acknowledged.
+    groups_in_flight: entries being replicated at a time; proposals that arrive meanwhile share the next entry. A full
+        group does not wait.
+    uncommitted_bytes: appended but uncommitted payload; further proposals stay queued.
+    reads: waiting read barriers; further reads fail with `Overloaded`.
+    append_bytes: payload of one AppendEntries; a single entry may exceed it.
+    window_*: data sent to a follower and not yet acknowledged.
     apply_*: entries in one write of the state machine.
-    tick_bytes: payload appended in one tick; the rest waits for the next, so that acknowledgements are read in between.
-    log_tail, log_tail_bytes: what is kept below what every member has, for members that restart: so many entries, and
-        no more than so much payload. (The log is held in memory too.)
-    trim_step, trim_step_bytes: a trim waits until it can remove so many entries, or so much payload.
-    trim_max: the most entries one trim removes.
-    log_lag, log_lag_bytes: a member further behind than this does not keep the log from being trimmed; it is sent a
-        snapshot. Nor does a snapshot that is being sent.
-    snapshot_chunk_bytes: of one message. snapshot_window_bytes: sent and not yet acknowledged.
+    tick_bytes: payload appended per tick, so that acknowledgements are processed between ticks.
+    log_tail, log_tail_bytes: the tail retained below the index that every member has, for members that restart. Both
+        limits apply, because the log is also held in memory.
+    trim_step, trim_step_bytes: compaction waits until it can remove this many entries or this much payload.
+    trim_max: the maximum number of entries removed by one compaction.
+    log_lag, log_lag_bytes: a member, or a snapshot in transfer, that lags further no longer holds back compaction. The
+        member is sent a snapshot.
+    snapshot_chunk_bytes: the size of one snapshot message.
+    snapshot_window_bytes: snapshot data sent and not yet acknowledged.
     """
 
     queue_count: int = 8192

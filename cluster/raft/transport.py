@@ -1,4 +1,4 @@
-"""pysyncobj's transport interface over the peer links: messages become bytes, node ids become pysyncobj's Nodes."""
+"""pysyncobj's transport interface over the peer links. Encodes messages and maps node ids to pysyncobj Nodes."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from holdfast.cluster.raft.messages import Message
 
 
 class LinksTransport(Transport):
-    """Carries one node's messages. Opens nothing itself. `receive` raises MalformedMessage (a ValueError), which says
-    the links to drop the session."""
+    """Carries one node's messages and opens no connections itself. `receive` raises MalformedMessage (a ValueError),
+    which tells the links to close the session.
+    """
 
     def __init__(self, links: Links) -> None:
         super().__init__(None, None, [])  # type: ignore[no-untyped-call]
@@ -24,41 +25,41 @@ class LinksTransport(Transport):
 
     @property
     def ready(self) -> bool:
-        """Always: the links come up when they can."""
+        """Always True: the links connect in the background."""
         return True
 
     def node(self, node_id: str) -> Node:
-        """The one Node of this id."""
+        """Return the unique Node for this id."""
         node = self._nodes.get(node_id)
         if node is None:
             node = self._nodes[node_id] = Node(node_id)  # type: ignore[no-untyped-call]
         return node
 
     def dial(self, addresses: Mapping[str, str], guests: Collection[str]) -> None:
-        """Keep sessions with these nodes (node id -> host:port) and no others; `guests` as in Links.set_peers."""
+        """Maintain sessions with exactly these nodes (node id -> host:port). `guests` is as in Links.set_peers."""
         self._links.set_peers(addresses, guests)
 
     def send(self, node: Node, message: Message) -> bool:
-        """See `send_to`."""
+        """Queue a message for a Node. Return False if it was dropped."""
         return self.send_to(node.id, message)
 
     def send_to(self, node_id: str, message: Message) -> bool:
-        """Queue a message; False when it was dropped."""
+        """Queue a message for a node id. Return False if it was dropped."""
         if self._encoded is None or self._encoded[0] is not message:
             self._encoded = (message, messages.encode(message))
         return self._links.send(node_id, self._encoded[1])
 
     def receive(self, node_id: str, payload: bytes) -> None:
-        """A payload from the links."""
+        """Decode and dispatch a payload from the links."""
         self._onMessageReceived(self.node(node_id), messages.decode(payload))  # type: ignore[no-untyped-call]
 
     def connected(self, node_id: str) -> None:
-        """A session came up."""
+        """Report that a session opened."""
         self._onNodeConnected(self.node(node_id))  # type: ignore[no-untyped-call]
 
     def disconnected(self, node_id: str) -> None:
-        """A session went down."""
+        """Report that a session closed."""
         self._onNodeDisconnected(self.node(node_id))  # type: ignore[no-untyped-call]
 
     def destroy(self) -> None:
-        """Nothing: the links belong to the caller."""
+        """Do nothing: the links belong to the caller."""

@@ -118,7 +118,7 @@ def test_a_learner_can_be_the_best() -> None:
 @pytest.mark.parametrize(
     ("survivors", "said"),
     [
-        ([], "name the data folders"),
+        ([], "specify the data directories"),
         ([Disk("d", [1]).survey(), Disk("d", [1]).survey()], "d is given twice"),
         ([Disk("d", [1]).survey(), Disk("e", [1]).survey(cluster_name="test")], "different clusters"),
         ([Disk("x", [1]).survey()], "x is no member by its own log"),

@@ -295,6 +295,6 @@ def test_content_that_is_gone_by_the_time_it_is_needed_is_no_empty_state(tmp_pat
     content = home.stage()
     machine = StateMachine(home.store)
     exchange = log_of((Kind.RESTORE, restore.encode(Restoration(SHA256, replace_keys=True))))
-    with pytest.raises(Corruption, match="not complete"):
+    with pytest.raises(Corruption, match="is incomplete"):
         restore.exchange(content, machine=machine, home=home, entry=exchange[0])
     home.close()

@@ -598,13 +598,13 @@ def test_votes_that_come_after_a_candidate_gave_way_do_not_count() -> None:
 
 
 def test_another_leader_of_the_same_term_stops_a_leader() -> None:
-    """It cannot be, unless data folders were copied or restored: nobody knows which of the two histories is right."""
+    """It cannot be, unless data directories were copied or restored: nobody knows which of the two histories is right."""
     node = Alone()
     node.lead()
     entry = node.machine.log.last
     error = raises(lambda: node.append([], previous=entry, term=node.machine.term))
     assert isinstance(error, Diverged)
-    assert "data folders were copied or restored" in error.message
+    assert "data directories were copied or restored" in error.message
 
 
 def test_a_leader_without_quorum_contact_steps_down_and_answers_its_writers() -> None:
