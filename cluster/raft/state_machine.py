@@ -159,7 +159,7 @@ class StateMachine:
             yield key[len(DATA) :], stored
 
     def stored_after(self, after: bytes, until: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate over a point-in-time view of the stored records with keys in (`after`, `until`]; None is unbounded."""
+        """Iterate over a point-in-time view of the records with keys in (`after`, `until`]; None is unbounded."""
         return self.stored_between(after + b"\x00", None if until is None else until + b"\x00")
 
     def stored_between(self, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:

@@ -1,1 +1,1 @@
-"""Seal: Shamir shares, initialisation, unsealing and sealing. The keyed half of a node's core; see DESIGN.md."""
+"""The seal: Shamir key shares, initialization, unsealing, sealing and key rotation. See DESIGN.md."""

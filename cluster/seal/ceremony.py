@@ -1,8 +1,8 @@
-"""What the ceremonies of key holders have in common: what is replicated of one, and how its shares are collected.
+"""Shared code for key ceremonies (rekey and root token generation): the replicated record and share collection.
 
-Replicated, as a record behind the barrier: that the ceremony is under way, its nonce and its parameters. So it goes on
-after a restart or a change of leader. The shares given so far are in the memory of the leader and nowhere else: stored
-in any form, they would lower the threshold for whoever reads them. After a change of leader they are given again.
+The nonce and the parameters of a ceremony are replicated in an encrypted record, so the ceremony survives a restart or
+a leader change. Submitted shares exist only in the leader's memory, because storing them would lower the threshold for
+anyone who can read them. After a leader change they must be submitted again.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from holdfast.storage.keyring import REQUEST_KEY_BYTES
 from holdfast.storage.transaction import Transaction
 
 NONCE_BYTES = 16
-"""The length of the nonce that names a ceremony. No secret."""
+"""The length of the nonce that identifies a ceremony. The nonce is not secret."""
 
 R = TypeVar("R", bound=msgspec.Struct)
 
 
 class ShareCollector:
-    """The shares given towards one ceremony: to one nonce and one set. Forgotten when either is another one."""
+    """Collects the shares for one nonce and one share set, and discards them when either changes."""
 
     def __init__(self, random_bytes: Callable[[int], bytes]) -> None:
         self._random_bytes = random_bytes
@@ -40,7 +40,7 @@ class ShareCollector:
         self._progress: UnsealProgress | None = None
 
     def give(self, nonce: str, config: SealConfig, text: str) -> bytes | None:
-        """Take a share; returns the share key when the threshold is reached. Raises ShareRejected."""
+        """Add a share, and return the share key once the threshold is reached. Raises ShareRejected."""
         share = shares.decode(text)
         if self._progress is None or (self._nonce, self._progress.set_id) != (nonce, config.set_id):
             self.forget()
@@ -54,7 +54,7 @@ class ShareCollector:
         return self._progress.give(share)
 
     def given(self, nonce: str) -> int:
-        """How many shares were given towards this ceremony."""
+        """Return how many shares were submitted for this nonce."""
         return self._progress.given if self._progress is not None and self._nonce == nonce else 0
 
     def forget(self) -> None:
@@ -68,7 +68,7 @@ class ShareCollector:
 
 
 class CeremonyStore(Generic[R]):
-    """One ceremony's record, and the batches that change it and what it is about."""
+    """Reads and commits one ceremony's record, together with the changes that the ceremony causes."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class CeremonyStore(Generic[R]):
         self._wait_s = wait_s
 
     async def open(self) -> CeremonyView[R]:
-        """The current state: what is under way, and the seal. On the leader. Raises Sealed, NotLeader, NoLeader."""
+        """Return the ceremony's record and the seal's. Leader only. Raises Sealed, NotLeader or NoLeader."""
         _ = self._seal.barrier
         if not self._consensus.leads():
             raise reliable_commit.not_leading(self._consensus.status())
@@ -97,7 +97,7 @@ class CeremonyStore(Generic[R]):
         stored = await transaction.get(self._path)
         seal_record = await self._consensus.get(SEAL_KEY)
         if seal_record is None:
-            raise Uninitialized("the cluster has no keys yet: run `holdfast operator init`")
+            raise Uninitialized("the cluster is not initialized: run `holdfast operator init`")
         return CeremonyView(
             transaction=transaction,
             record=None if stored is None else decode_after_format(stored, self._kind, "a ceremony's record"),
@@ -107,11 +107,11 @@ class CeremonyStore(Generic[R]):
         )
 
     def put(self, view: CeremonyView[R], record: R) -> None:
-        """Have the view's transaction store the record."""
+        """Store the record in the view's transaction."""
         view.transaction.put(self._path, encode_after_format(record))
 
     def delete(self, view: CeremonyView[R]) -> None:
-        """Have the view's transaction end the ceremony."""
+        """Delete the record in the view's transaction, which ends the ceremony."""
         view.transaction.delete(self._path)
 
     async def commit(
@@ -122,9 +122,14 @@ class CeremonyStore(Generic[R]):
         more: Batch | None = None,
         wait_s: float | None = None,
     ) -> bool:
-        """Commit the view's transaction, with the seal as it was seen; `seal` replaces it. Returns whether it took
-        effect; False: something else changed meanwhile. wait_s: how long at most to ask for the outcome. Raises as
-        `settle.commit`. more: further puts and preconditions."""
+        """Commit the view's transaction if the seal configuration is unchanged. Return False on a conflict.
+
+        seal: a configuration that replaces the current one.
+        more: additional puts and preconditions.
+        wait_s: the maximum time to wait for a definite outcome.
+
+        Raises the errors of `reliable_commit.commit`.
+        """
         more = more or Batch()
         first = view.transaction.batch()
         puts = () if seal is None else (Put(SEAL_KEY, encode_config(seal, view.feature_level)),)
@@ -153,7 +158,7 @@ class CeremonyStore(Generic[R]):
 
 
 class CeremonyView(Generic[R]):
-    """The state of a ceremony at one moment, and the transaction that may change it."""
+    """A ceremony's state at one point in time, and the transaction that may change it."""
 
     __slots__ = ("config", "feature_level", "record", "seal_revision", "transaction")
 
@@ -177,22 +182,23 @@ class CeremonyView(Generic[R]):
 
 
 def check_nonce(given: str, nonce: str, *, field: str = "nonce") -> None:
-    """Raise InvalidArgument unless `given` names the ceremony under way."""
+    """Raise InvalidArgument unless `given` is the nonce of the ceremony in progress."""
     if given != nonce:
         raise InvalidArgument(
-            "the nonce is not that of the ceremony under way, so the share may have been meant for another one: ask"
-            " for the status, compare the nonce with whoever began the ceremony, and give it with the share",
+            "the nonce does not match the operation in progress, so the share may be meant for another one:"
+            " check the status, confirm the nonce with the operator who started the operation, and submit it"
+            " with the share",
             field=field,
         )
 
 
 def under_way(what: str, nonce: str) -> FailedPrecondition:
-    """The error of a second ceremony of a kind."""
+    """Return the error for starting a ceremony while one of the same kind is in progress."""
     return FailedPrecondition(
-        f"a {what} is under way (nonce {nonce}): finish it, or cancel it first", details={"nonce": nonce}
+        f"a {what} is already in progress (nonce {nonce}): finish or cancel it first", details={"nonce": nonce}
     )
 
 
 def none_under_way(what: str, command: str) -> FailedPrecondition:
-    """The error of a share or a cancellation for a ceremony that nobody began."""
-    return FailedPrecondition(f"no {what} is under way: it was finished or cancelled, or not begun (`{command}`)")
+    """Return the error for a share or a cancellation when no ceremony is in progress."""
+    return FailedPrecondition(f"no {what} is in progress: it was finished or cancelled, or never started (`{command}`)")

@@ -1,9 +1,9 @@
-"""A new root token, by the holders of the shares: the way back when no token is left.
+"""Root token generation: the key share holders create a new root token when no token is left.
 
-    init -> an OTP, to whoever began -> current shares up to their threshold -> the token, XORed with the OTP
+    init -> an OTP for the initiator -> a threshold of current shares -> the token, XORed with the OTP
 
-Who sees the answer without the OTP, or the OTP without the answer, has nothing. The OTP is kept in the ceremony's
-record, behind the barrier, so that the ceremony outlives its leader.
+Neither the encoded token nor the OTP is useful alone. The OTP is stored in the ceremony's encrypted record, so the
+ceremony survives a leader change.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ _BEGIN = "holdfast operator generate-root -init"
 _ATTEMPTS_MAX = 5
 
 MakeToken = Callable[[Transaction], Awaitable[str]]
-"""Puts a new root token's entry into a transaction and returns the token."""
+"""Adds a new root token's entry to a transaction and returns the token."""
 
 
 class RootRecord(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What is replicated of it. otp: empty when the token is for an OpenPGP key."""
+    """The replicated state of a root token generation. `otp` is empty if the token is encrypted to an OpenPGP key."""
 
     nonce: str
     otp: str
@@ -52,9 +52,13 @@ class RootRecord(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class RootStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A generation as people are shown it. nonce: empty when none is under way. encoded: the token, XORed with the OTP
-    and in base64 (unpadded), or encrypted to the OpenPGP key; only in the answer to the last share. otp: only in the
-    answer to `init`, when it was made here."""
+    """The status of a root token generation.
+
+    nonce: empty if no generation is in progress.
+    encoded: the token, XORed with the OTP in unpadded base64, or encrypted to the OpenPGP key. Set only in the response
+        to the final share.
+    otp: set only in the response to `init`, if the server generated it.
+    """
 
     required: int
     nonce: str = ""
@@ -69,10 +73,12 @@ class RootStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GenerateRoot:
-    """The ceremony, on the leader. One at a time in a cluster, for each kind of token.
+    """Runs root token generation on the leader. A cluster runs one generation at a time for each kind of token.
 
-    token_chars: how long a token is. path: where the ceremony is kept. what, begin: what it is called, and the command
-    that begins it."""
+    token_chars: the length of a token.
+    path: where the ceremony's record is stored.
+    what, begin: the ceremony's name and the command that starts it, for error messages.
+    """
 
     def __init__(
         self,
@@ -96,39 +102,44 @@ class GenerateRoot:
         self._store = CeremonyStore(path, RootRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
     def forget(self) -> None:
-        """Drop the shares given so far. The ceremony itself goes on."""
+        """Discard the submitted shares. The ceremony continues."""
         self._shares.forget()
 
     async def status(self) -> RootStatus:
-        """What is under way. Raises as `CeremonyStore.open`."""
+        """Return the current status. Raises the errors of `CeremonyStore.open`."""
         return self._status(await self._store.open())
 
     async def init(self, *, otp: str, recipients: Recipients | None) -> RootStatus:
-        """Begin. otp: empty to have one made. recipients: one OpenPGP key, instead of an OTP. Raises InvalidArgument;
-        FailedPrecondition when one is under way."""
+        """Start a generation. An empty `otp` is generated, unless `recipients` gives one OpenPGP key instead.
+
+        Raises InvalidArgument, or FailedPrecondition if a generation is in progress.
+        """
         if otp and recipients is not None:
-            raise InvalidArgument("give an OTP or an OpenPGP key, not both", field="otp")
+            raise InvalidArgument("specify an OTP or an OpenPGP key, not both", field="otp")
         if otp and (len(otp) != self._token_chars or not (otp.isascii() and otp.isprintable())):
             raise InvalidArgument(
-                f"an OTP has {self._token_chars} printable ASCII characters; `holdfast operator generate-root"
-                " -generate-otp` makes one",
+                f"the OTP must have {self._token_chars} printable ASCII characters; generate one with"
+                " `holdfast operator generate-root -generate-otp`",
                 field="otp",
             )
-        made = "" if otp or recipients is not None else make_otp(self._runtime.random_bytes, self._token_chars)
+        generated_otp = "" if otp or recipients is not None else make_otp(self._runtime.random_bytes, self._token_chars)
         async with self._one_by_one:
             view = await self._store.open()
             if view.record is not None:
                 raise under_way(self._what, view.record.nonce)
             view.record = RootRecord(
-                nonce=self._runtime.random_bytes(NONCE_BYTES).hex(), otp=otp or made, recipients=recipients
+                nonce=self._runtime.random_bytes(NONCE_BYTES).hex(), otp=otp or generated_otp, recipients=recipients
             )
             self._store.put(view, view.record)
             await self._commit(view)
-            return msgspec.structs.replace(self._status(view), otp=made)
+            return msgspec.structs.replace(self._status(view), otp=generated_otp)
 
     async def give(self, nonce: str, text: str) -> RootStatus:
-        """Give a share. The one that reaches the threshold gets the encoded token. Raises InvalidArgument (nonce),
-        ShareRejected, FailedPrecondition; OutcomeUnknown when a token may have been made that nobody holds."""
+        """Submit a share. The response to the share that reaches the threshold contains the encoded token.
+
+        Raises InvalidArgument (wrong nonce), ShareRejected, FailedPrecondition, or OutcomeUnknown if a token may have
+        been created but not delivered.
+        """
         async with self._one_by_one:
             view = await self._store.open()
             record = self._under_way(view)
@@ -136,11 +147,11 @@ class GenerateRoot:
             share_key = self._shares.give(record.nonce, view.config, text)
             if share_key is None:
                 return self._status(view)
-            del share_key  # that it is the right one is all that is asked
+            del share_key  # only its validity matters
             return await self._generate(view, record)
 
     async def cancel(self) -> RootStatus:
-        """End the ceremony. Raises FailedPrecondition when none is under way."""
+        """Cancel the ceremony. Raise FailedPrecondition if none is in progress."""
         async with self._one_by_one:
             view = await self._store.open()
             self._under_way(view)
@@ -162,7 +173,7 @@ class GenerateRoot:
             view = await self._store.open()
             if view.record != record or view.seal_revision != seen:
                 break
-        raise Conflict("the generation was changed by someone else at the same time: no token was made")
+        raise Conflict("the token generation was changed concurrently: no token was created")
 
     def _under_way(self, view: CeremonyView[RootRecord]) -> RootRecord:
         if view.record is None:
@@ -171,7 +182,7 @@ class GenerateRoot:
 
     async def _commit(self, view: CeremonyView[RootRecord]) -> None:
         if not await self._store.commit(view):
-            raise Conflict("the generation was changed by someone else at the same time: ask for the status")
+            raise Conflict("the token generation was changed concurrently: check its status")
 
     def _status(self, view: CeremonyView[RootRecord]) -> RootStatus:
         record = view.record
@@ -187,16 +198,16 @@ class GenerateRoot:
 
 
 def make_otp(random_bytes: Callable[[int], bytes], chars: int) -> str:
-    """A one-time password of letters and digits, every one equally likely."""
-    found: list[str] = []
+    """Return a one-time password of uniformly distributed letters and digits."""
+    characters: list[str] = []
     limit = 256 - 256 % len(OTP_ALPHABET)
-    while len(found) < chars:
-        found += [OTP_ALPHABET[byte % len(OTP_ALPHABET)] for byte in random_bytes(chars) if byte < limit]
-    return "".join(found[:chars])
+    while len(characters) < chars:
+        characters += [OTP_ALPHABET[byte % len(OTP_ALPHABET)] for byte in random_bytes(chars) if byte < limit]
+    return "".join(characters[:chars])
 
 
 def xor_encode(token: str, otp: str) -> str:
-    """The token XORed with the OTP, in base64 without padding."""
+    """Return the token XORed with the OTP, in base64 without padding."""
     assert len(token) == len(otp), "the OTP was checked when the ceremony began"
     mixed = bytes(a ^ b for a, b in zip(token.encode("ascii"), otp.encode("ascii"), strict=True))
     return base64.b64encode(mixed).decode("ascii").rstrip("=")

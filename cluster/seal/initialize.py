@@ -1,12 +1,12 @@
-"""Making a cluster's keys, and committing them exactly once.
+"""Initialization: generates a cluster's keys and commits them exactly once.
 
-Everything an initialisation writes (the seal, the keyring, what the upper layers put beside them) is one batch with the
-precondition that no seal exists, so that of two initialisations that race one changes nothing.
+The seal configuration, the keyring and the initial records of the upper layers form one batch, with the precondition
+that no seal exists. Of two concurrent initializations, one therefore changes nothing.
 
-The shares exist only in the memory of the node that made them until its answer is out. A batch whose outcome is lost is
-therefore the one dangerous case: it would leave a cluster with keys that nobody can hold. `settle` asks until the
-outcome is certain; its proof is the seal record itself, which holds random bytes of this attempt, so that finding it
-means success, and finding another one means that another initialisation won.
+The shares exist only in the generating node's memory until the response is sent. An unknown outcome is thus the one
+dangerous case: it could leave a cluster whose shares no operator has. `commit` retries until the outcome is certain.
+The seal record contains random bytes of this attempt, so finding it proves success, and finding a different one proves
+that another initialization won.
 """
 
 from __future__ import annotations
@@ -40,15 +40,20 @@ T = TypeVar("T")
 
 
 def split_counts(shares: int, threshold: int) -> tuple[int, int]:
-    """The number of shares and the threshold, with 0 standing for the defaults of 5 and 3 (or as many as there are
-    shares). Raises InvalidArgument when they are out of range."""
+    """Return the number of shares and the threshold. Raise InvalidArgument if either is out of range.
+
+    0 selects the default: 5 shares, and a threshold of 3 or the number of shares if that is lower.
+    """
     shares = shares or SHARES_DEFAULT
     threshold = threshold or min(THRESHOLD_DEFAULT, shares)
     if not 1 <= shares <= shamir.SHARES_MAX:
-        raise InvalidArgument(f"the number of shares is 1 to {shamir.SHARES_MAX}, not {shares}", field="secret_shares")
+        raise InvalidArgument(
+            f"the number of shares must be 1 to {shamir.SHARES_MAX}, not {shares}", field="secret_shares"
+        )
     if not 1 <= threshold <= shares:
         raise InvalidArgument(
-            f"the threshold is at most the number of shares ({shares}), not {threshold}", field="secret_threshold"
+            f"the threshold must be between 1 and the number of shares ({shares}), not {threshold}",
+            field="secret_threshold",
         )
     if threshold == 1 and shares > 1:
         raise InvalidArgument(
@@ -60,7 +65,7 @@ def split_counts(shares: int, threshold: int) -> tuple[int, int]:
 
 @dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Initialization(Generic[T]):
-    """A cluster's first batch, and what its proposer hands out once it is committed."""
+    """A cluster's first batch, and the values to return to the caller once it is committed."""
 
     batch: Batch
     seal_record: bytes
@@ -81,9 +86,9 @@ async def prepare(
     bootstrap: Callable[[Transaction], Awaitable[T]],
     random_bytes: Callable[[int], bytes],
 ) -> Initialization[T]:
-    """New keys, split and wrapped, and the batch that stores them. Changes nothing."""
+    """Generate, split and wrap new keys, and build the batch that stores them. Changes nothing."""
     root_key = random_bytes(KEY_BYTES)
-    config, made = make_share_set(
+    config, share_set = make_share_set(
         root_key=root_key,
         shares=shares,
         threshold=threshold,
@@ -105,16 +110,18 @@ async def prepare(
     return Initialization(
         batch=_with_keys(first, record, wrapped_keyring, random_bytes),
         seal_record=record,
-        shares=made,
+        shares=share_set,
         bootstrapped=bootstrapped,
     )
 
 
 async def commit(consensus: Consensus, batch: Batch, seal_record: bytes, *, wait_s: float) -> None:
-    """Commit an initialisation. Returns when it is certain that this one, and no other, made the cluster's keys.
+    """Commit an initialization, and return once it is certain that this one created the cluster's keys.
 
-    wait_s: how long to go on asking for the outcome. Raises AlreadyInitialized when another one won; NotLeader,
-    NoLeader, Overloaded or InvalidArgument when it is certain that nothing was changed; OutcomeUnknown when it is not.
+    wait_s: the maximum time to wait for a definite outcome.
+
+    Raises AlreadyInitialized if another initialization won; NotLeader, NoLeader, Overloaded or InvalidArgument if
+    nothing was changed; OutcomeUnknown otherwise.
     """
 
     async def stored() -> bool:
@@ -125,20 +132,21 @@ async def commit(consensus: Consensus, batch: Batch, seal_record: bytes, *, wait
             return
     except OutcomeUnknown:
         raise _shares_lost() from None
-    raise Corruption("there are keys or data and no seal: restore this cluster from a snapshot")
+    raise Corruption("the cluster has keys or data but no seal configuration: restore it from a snapshot")
 
 
 def _shares_lost() -> OutcomeUnknown:
     return OutcomeUnknown(
-        "whether the cluster was initialised is not known, and the shares that were made for it are lost. Ask for the"
-        " status once a leader is known. If the cluster is initialised, its keys cannot be recovered and nothing was"
-        " stored yet: stop all nodes, empty their data folders and initialise again. If it is not, initialise again",
+        "it is unknown whether the cluster was initialized, and the generated shares are lost. Check the"
+        " status once a leader is elected. If the cluster is initialized, its keys cannot be recovered, but"
+        " it holds no data yet: stop all nodes, empty their data directories and initialize again. Otherwise"
+        " just initialize again",
         details={"shares": "lost"},
     )
 
 
 async def _is_stored(consensus: Consensus, seal_record: bytes) -> bool:
-    """Whether this very seal is in the local state. Raises AlreadyInitialized when another one is."""
+    """Return whether this seal record is in the local state. Raise AlreadyInitialized if a different one is."""
     record = await consensus.get(SEAL_KEY)
     if record is not None and record.value != seal_record:
         raise already_initialized()
@@ -146,8 +154,8 @@ async def _is_stored(consensus: Consensus, seal_record: bytes) -> bool:
 
 
 def already_initialized() -> AlreadyInitialized:
-    """The error of an initialisation that came second."""
-    return AlreadyInitialized("the cluster has its keys: unseal its nodes with the shares that were made then")
+    """Return the error for initializing a cluster a second time."""
+    return AlreadyInitialized("the cluster is already initialized: unseal its nodes with the existing key shares")
 
 
 def _with_keys(first: Batch, seal_record: bytes, wrapped_keyring: bytes, random_bytes: Callable[[int], bytes]) -> Batch:

@@ -1,9 +1,9 @@
-"""The receiving side: how a sealed member comes by the root key from another one.
+"""The receiving side of a root key handover: how a sealed member gets the root key from another member.
 
-It asks by itself (`on_quorum_return: peers`, or `auto` once the unseal providers were tried) when it is in contact with
-a quorum, if it was never unsealed in this process's life or sealed itself for want of a quorum; what people sealed
-stays sealed. And it takes what a member offers on behalf of share holders. In both cases it must be in contact, so that
-the quorum watch holds from the first moment.
+With `on_quorum_return: peers`, or `auto` after the auto-unseal providers were tried, the node requests the key if it
+has not been unsealed since it started or sealed itself on quorum loss. A node that an operator sealed stays sealed. The
+node also accepts a key that a member offers on behalf of the share holders. In both cases it must have quorum contact,
+so that the quorum guard is armed from the start.
 """
 
 from __future__ import annotations
@@ -41,27 +41,30 @@ from holdfast.proto.errors import (
 from holdfast.storage.decoding import decode_message
 
 CONTACT_S = 1.0
-"""A node whose last contact with a quorum is older is not taken to be in contact."""
+"""The maximum age of quorum contact for a node to count as in contact."""
 
 LOOK_S = 0.2
 _CONTACT_LOOKS = 15
-"""How often a node looks for contact before it refuses an offer: 3 s, of the 10 s that a giver waits."""
+"""How many times a node checks for contact before it rejects an offer: 3 s of the 10 s that the sender waits."""
 
 ASK_TIMEOUT_S = 10.0
 PAUSE_S_MIN, PAUSE_S_MAX = 0.25, 15.0
-"""Between two rounds of asking every member: from the one, doubling, to the other. A giver's limit of asks fits it."""
+"""The range of the exponential backoff between rounds of requests. The sender's rate limit allows for it."""
 
 OFFER_LIFE_S = 30.0
-"""How long a member that offered the key may take to deliver it."""
+"""The maximum time between a member's offer and its delivery of the key."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 class KeyReceiver:
-    """Takes the root key from other members.
+    """Receives the root key from other members.
 
-    ask: whether to ask members by itself. first: what is tried before that, given how to know whether the node is still
-    to be unsealed; None when nothing is. lost_quorum: whether the node is sealed because it had lost its quorum."""
+    ask: whether to request the key from members automatically.
+    first: an unseal method to try before that, or None. It receives a function that returns whether unsealing is still
+        wanted.
+    lost_quorum: returns whether the node sealed itself on quorum loss.
+    """
 
     def __init__(
         self,
@@ -89,17 +92,17 @@ class KeyReceiver:
         serve_member(calls, DELIVER_CALL, self._delivered, runtime.on_fatal)
 
     def start(self) -> None:
-        """Ask from now on, and try what comes first, where that is configured. Call once, when the seal was loaded."""
+        """Start automatic unsealing, if it is configured. Call once, after the seal is loaded."""
         assert not len(self._tasks), "started twice"
         if self._ask or self._first is not None:
             self._tasks.spawn(self._keep_asking(), name="seal ask")
 
     async def stop(self) -> None:
-        """Ask no more. May be called again, and without `start`."""
+        """Stop automatic unsealing. Idempotent, and safe without `start`."""
         await self._tasks.cancel_all()
         self._pending.clear()
 
-    # Asking
+    # Requesting the key
 
     async def _keep_asking(self) -> None:
         pause_s = PAUSE_S_MIN
@@ -121,8 +124,8 @@ class KeyReceiver:
             except Exception:  # noqa: BLE001 - whatever it is, the node asks again
                 _log.exception("root_key_not_asked_for")
             if self._wants():
-                share = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
-                await asyncio.sleep(pause_s * (0.75 + share / 4))
+                jitter = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
+                await asyncio.sleep(pause_s * (0.75 + jitter / 4))
                 pause_s = min(2 * pause_s, PAUSE_S_MAX)
 
     def _wants(self) -> bool:
@@ -135,7 +138,7 @@ class KeyReceiver:
         return bool(status.leader_id) and status.quorum_contact_age_s <= CONTACT_S
 
     def _others(self) -> list[str]:
-        """The other members, the leader first: it is the likeliest to be unsealed."""
+        """Return the other members, the leader first because it is the most likely to be unsealed."""
         status = self._consensus.status()
         names = [peer.member.node_id for peer in status.peers if peer.member.node_id != self._node_id]
         return sorted(names, key=lambda name: name != status.leader_id)
@@ -148,7 +151,7 @@ class KeyReceiver:
             request = msgspec.msgpack.encode(pending.request)
             try:
                 wrapped = await self._calls.call(giver, ASK_CALL, request, timeout_s=ASK_TIMEOUT_S)
-            except HoldfastError as error:  # its Fatal is not ours
+            except HoldfastError as error:  # a peer's Fatal must not stop this node
                 _log.info("root_key_not_received", giver=giver, reason=error.reason)
                 continue
             if not self._wants():
@@ -160,7 +163,7 @@ class KeyReceiver:
             except HoldfastError as error:
                 _log.warning("root_key_not_usable", giver=giver, reason=error.reason, message=error.message)
 
-    # Being given
+    # Accepting an offered key
 
     async def _offered(self, caller: str, payload: bytes) -> bytes:
         self._check_member(caller)
@@ -178,19 +181,21 @@ class KeyReceiver:
 
     async def _delivered(self, caller: str, payload: bytes) -> bytes:
         self._check_member(caller)
-        delivery = decode_message(payload, Delivery, "a hand-over")
+        delivery = decode_message(payload, Delivery, "a root key handover")
         offered_s, pending = self._pending.pop(caller, (0.0, None))
         if (
             pending is None
             or pending.request.nonce != delivery.nonce
             or self._runtime.monotonic() - offered_s > OFFER_LIFE_S
         ):
-            raise FailedPrecondition("this node did not ask for that, or not lately; offer the root key again")
+            raise FailedPrecondition(
+                "this node has no matching request for the root key, or the request expired; offer the root key again"
+            )
         await self._await_contact()
         await self._unseal(pending, delivery.wrapped, caller)
         return b""
 
-    # What both share
+    # Shared helpers
 
     def _new_request(self) -> PendingKey:
         return PendingKey(
@@ -203,10 +208,10 @@ class KeyReceiver:
 
     def _check_member(self, caller: str) -> None:
         if caller not in self._others():
-            raise PermissionDenied("the root key is taken from current members only")
+            raise PermissionDenied("the root key is accepted from current members only")
 
     async def _await_contact(self) -> None:
-        """Wait for an election to end, if there is one: unsealing nodes may move leadership."""
+        """Wait for any election to finish: unsealing nodes can trigger a leadership transfer."""
         for _ in range(_CONTACT_LOOKS):
             if self._in_contact:
                 return

@@ -1,7 +1,8 @@
-"""The giving side: the root key for another member, if this node may give it and is certain that it is in the cluster.
+"""The sending side of a root key handover, to a node that is confirmed to be a current, trusted member.
 
-Two ways lead here. A sealed member asks (`peers`), which this node's configuration must allow. Or a threshold of share
-holders has just unsealed this node and wants the others unsealed too; their shares are the permission then.
+There are two cases. A sealed member requests the key (`peers`), which this node's configuration must allow. Or a
+threshold of share holders has just unsealed this node and asked to unseal the whole cluster; their shares then
+authorize the handover.
 """
 
 from __future__ import annotations
@@ -23,43 +24,45 @@ from holdfast.storage.decoding import decode_message
 from holdfast.storage.redacted import Redacted
 
 ASK_CALL = "seal.ask"
-"""A sealed member asks for the root key. KeyRequest -> the wrapped key."""
+"""A sealed member requests the root key. KeyRequest -> the wrapped key."""
 
 OFFER_CALL = "seal.offer"
 """A member that holds the root key offers it. Empty or CATCH_UP -> Offered."""
 
 CATCH_UP = b"catch up"
-"""The root key was just rotated: the member must apply that before it says whether it needs the key."""
+"""The root key was just rotated: the member must apply the rotation before it says whether it needs the key."""
 
 DELIVER_CALL = "seal.deliver"
-"""The member that offered it delivers it. Delivery -> empty."""
+"""The member that offered the root key delivers it. Delivery -> empty."""
 
 BARRIER_TIMEOUT_S = 5.0
 CALL_TIMEOUT_S = 10.0
 ASKS_MAX = 10
-"""How many requests of one member are looked at in `ASKS_WINDOW_S`, and four times as many of all together."""
+"""The maximum number of requests per member in `ASKS_WINDOW_S`. The limit for all members is four times this."""
 ASKS_WINDOW_S = 60.0
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 class Offered(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A member's answer to an offer. request: None when it holds the keys already."""
+    """A member's response to an offer. `request` is None if the member is already unsealed."""
 
     request: KeyRequest | None
 
 
 class Delivery(Redacted, frozen=True, forbid_unknown_fields=True):
-    """The wrapped root key, as the answer to the request with this nonce."""
+    """The wrapped root key, in response to the request with this nonce."""
 
     nonce: bytes
     wrapped: bytes
 
 
 class Result(msgspec.Struct, frozen=True):
-    """What became of one member in a ceremony for the cluster.
+    """The result of a cluster-wide unseal for one member.
 
-    unsealed: whether it holds the keys now. already: it held them before. reason: why it does not; empty when it does.
+    unsealed: whether the member is unsealed now.
+    already: whether it was unsealed before.
+    reason: why it is still sealed; otherwise empty.
     """
 
     node_id: str
@@ -69,11 +72,13 @@ class Result(msgspec.Struct, frozen=True):
 
 
 class KeySender:
-    """Hands the root key to other members.
+    """Sends the root key to other members.
 
-    share_with_peers: whether to answer members that ask. trusts: whether a member may have the keys at all.
-    on_handover: called with "asked" or "ceremony" (why), the receiver's node id and the outcome ("given" or the error's
-    reason). Must not block."""
+    share_with_peers: whether to serve members that request the key.
+    trusts: returns whether a member is trusted with the keys.
+    on_handover: called with the cause ("asked" or "ceremony"), the receiver's node id and the outcome ("given" or the
+        error's reason). Must not block.
+    """
 
     def __init__(
         self,
@@ -101,21 +106,24 @@ class KeySender:
         calls.serve(ASK_CALL, self._asked)
 
     async def _asked(self, caller: str, payload: bytes) -> bytes:
-        """Answer a member that asks."""
+        """Handle a member's request for the root key."""
         return await self._accounted("asked", caller, self._give_to_asker(caller, payload))
 
     async def _give_to_asker(self, caller: str, payload: bytes) -> bytes:
         if not self._share_with_peers:
             raise PermissionDenied(
-                f"node {self._node_id} does not hand the root key to nodes that ask for it (seal.share_with_peers)"
+                f"node {self._node_id} is configured not to share the root key with peers (seal.share_with_peers)"
             )
         self._admit(caller)
         return await self._wrapped_for(caller, decode_message(payload, KeyRequest, "a request for the root key"))
 
     async def unseal_members(self, *, rotated: bool = False) -> list[Result]:
-        """Unseal every other member, on behalf of the share holders who gave a threshold of shares to this node just
-        now. One result for each, this node excepted; what fails at one stops nothing at the others.
-        rotated: whether the root key has just been replaced."""
+        """Unseal all other members on behalf of the share holders who just submitted a threshold of shares here.
+
+        Return one result per other member. A failure on one member does not affect the others.
+
+        rotated: whether the root key has just been replaced.
+        """
         offer = CATCH_UP if rotated else b""
         members = [peer.member.node_id for peer in self._consensus.status().peers]
         async with asyncio.TaskGroup() as group:
@@ -125,7 +133,7 @@ class KeySender:
     async def _unseal(self, node_id: str, offer: bytes) -> Result:
         try:
             offered = await self._calls.call(node_id, OFFER_CALL, offer, timeout_s=CALL_TIMEOUT_S)
-            request = decode_message(offered, Offered, "its answer").request
+            request = decode_message(offered, Offered, "the peer's response").request
             if request is None:
                 return Result(node_id, unsealed=True, already=True)
             await self._accounted("ceremony", node_id, self._deliver(node_id, request))
@@ -139,16 +147,19 @@ class KeySender:
         return await self._calls.call(node_id, DELIVER_CALL, payload, timeout_s=CALL_TIMEOUT_S)
 
     async def _wrapped_for(self, receiver: str, request: KeyRequest) -> bytes:
-        """The root key for a member. Who is one is decided on a state that a quorum has just confirmed, and the keys
-        are looked for after that: nothing may come between."""
+        """Return the root key wrapped for a member.
+
+        Membership is checked on a state that a quorum has just confirmed, and the key is read after that, with no await
+        in between.
+        """
         self._check()
-        _ = self._seal.barrier  # raises Sealed before anybody is kept waiting
+        _ = self._seal.barrier  # raises Sealed before waiting for the read barrier
         await self._consensus.read_barrier(timeout_s=BARRIER_TIMEOUT_S)
         if not await self._trusts(receiver):
             raise PermissionDenied(
-                "nobody has said yet that the node may have the root key, as after a join token or the restore of "
-                "another cluster's snapshot: unseal it with shares (without -cluster), or say so first "
-                f"(holdfast operator raft join-token trust {receiver})"
+                "the node is not yet trusted with the root key, because it joined with a join token or"
+                " another cluster's snapshot was restored: unseal it with shares (without -cluster), or trust"
+                f" it first (holdfast operator raft join-token trust {receiver})"
             )
         self._check()
         members = {peer.member.node_id for peer in self._consensus.status().peers}
@@ -161,23 +172,23 @@ class KeySender:
         )
 
     async def _accounted(self, why: str, receiver: str, work: Awaitable[bytes]) -> bytes:
-        """Leave a trace of a hand-over, and of one that was refused."""
+        """Await a handover, and log and report its success or failure."""
         try:
-            given = await work
+            response = await work
         except HoldfastError as error:
             _log.warning("root_key_not_handed_over", receiver=receiver, why=why, reason=error.reason)
             self._on_handover(why, receiver, error.reason)
             raise
         _log.warning("root_key_handed_over", receiver=receiver, why=why)
         self._on_handover(why, receiver, "given")
-        return given
+        return response
 
     def _admit(self, caller: str) -> None:
-        """Raises Overloaded when too many requests came of late."""
+        """Raise Overloaded if the request exceeds the rate limit."""
         now_s = self._runtime.monotonic()
         while self._asks and now_s - self._asks[0][0] > ASKS_WINDOW_S:
             self._asks.popleft()
         own = sum(name == caller for _, name in self._asks)
         if own >= ASKS_MAX or len(self._asks) >= 4 * ASKS_MAX:
-            raise Overloaded("this node was asked for the root key too often of late; ask again later")
+            raise Overloaded("this node received too many requests for the root key; try again later")
         self._asks.append((now_s, caller))

@@ -1,11 +1,10 @@
-"""The root key on its way from one member to another: HPKE to a key that the receiver makes for this one time.
+"""Encryption of the root key between members: HPKE to a single-use key that the receiver generates.
 
     HPKE (RFC 9180), base mode: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM
-    info = "holdfast/seal/handover/1" and, each framed by its length: cluster id, giver, receiver, nonce, receiver's key
+    info = "holdfast/seal/handover/1" and, each length-prefixed: cluster id, sender, receiver, nonce, receiver's key
 
-Who speaks is proved by the mutual TLS of the session that carries the messages: the peer port gives the node id of the
-other side from its certificate. `info` binds the ciphertext to both ids, the cluster and the one request, so that it
-opens nowhere else and never again. Nothing here is logged.
+The session's mutual TLS authenticates both sides: the peer's node id comes from its certificate. `info` binds the
+ciphertext to both ids, the cluster and the request, so it cannot be used elsewhere or replayed. Nothing here is logged.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _Exactly32 = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 
 
 class KeyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a receiver asks with: a fresh public key, a nonce, and the cluster whose key it needs."""
+    """A request for the root key: the cluster id, a nonce and a new public key."""
 
     cluster_id: Annotated[str, msgspec.Meta(max_length=64)]
     nonce: _Exactly16
@@ -39,14 +38,14 @@ class KeyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PendingKey:
-    """A receiver's side of one request. `open` works once."""
+    """The receiver's state for one request. `open` works only once."""
 
     __slots__ = ("_private_key", "receiver", "request")
 
     def __init__(
         self, *, cluster_id: str, receiver: str, random_bytes: Callable[[int], bytes], private_key: bytes = b""
     ) -> None:
-        """receiver: this node's id. private_key: one that was made before; a new one otherwise."""
+        """Create a request for the node `receiver`, with `private_key` if it is given, or else a new key."""
         private = X25519PrivateKey.from_private_bytes(private_key or random_bytes(32))
         self._private_key: X25519PrivateKey | None = private
         self.receiver = receiver
@@ -57,18 +56,20 @@ class PendingKey:
         )
 
     def open(self, wrapped: bytes, *, giver: str) -> bytes:
-        """The root key that member `giver` wrapped. Raises FailedPrecondition when it was not wrapped for this request,
-        or when the request was answered before; the request is spent either way."""
+        """Decrypt the root key that the member `giver` wrapped. The request is consumed even on failure.
+
+        Raise FailedPrecondition if the key was not wrapped for this request, or the request was already consumed.
+        """
         private_key, self._private_key = self._private_key, None
         if private_key is None:
-            raise FailedPrecondition("this hand-over of the root key was completed or given up before; ask anew")
+            raise FailedPrecondition("this root key handover was already completed or abandoned; request the key again")
         try:
             root_key = _SUITE.decrypt(wrapped, private_key, _info(self.request, giver, self.receiver))
         except (InvalidTag, ValueError):
             root_key = b""
         if len(root_key) != KEY_BYTES:
             raise FailedPrecondition(
-                "what the other node handed over was not wrapped for this node's request; ask anew"
+                "the key that the other node sent was not wrapped for this node's request; request the key again"
             )
         return root_key
 
@@ -80,9 +81,10 @@ class PendingKey:
 
 
 def wrap(root_key: bytes, request: KeyRequest, *, giver: str, receiver: str) -> bytes:
-    """The root key, readable by `receiver` alone and only as the answer to `request`. giver: this node's id.
+    """Encrypt the root key so that only `receiver` can decrypt it, and only for `request`.
 
-    Raises InvalidArgument for a public key that no honest node makes."""
+    `giver` is this node's id. Raise InvalidArgument if the request's public key is invalid.
+    """
     assert len(root_key) == KEY_BYTES
     public_key = X25519PublicKey.from_public_bytes(request.public_key)
     try:

@@ -1,10 +1,10 @@
-"""What an unsealed node holds: the root key, the keyring and the barrier made of them. Nothing here is ever printed.
+"""The keys of an unsealed node: the root key, the keyring and the barrier. None of them is ever printed.
 
-The root key stays while the node is unsealed, since a keyring that is rotated on another node arrives wrapped under it.
+The root key is retained while the node is unsealed, because a keyring rotated on another node arrives wrapped under it.
 
-What Python can promise about memory: after `close` no object here refers to a key, and CPython frees what nothing
-refers to at once. It does not overwrite freed memory, `bytes` cannot be overwritten in place, and the cryptography
-library copies keys into contexts of its own. So traces may remain until the memory is used again.
+Python limits what can be guaranteed about memory. After `close`, no object here refers to a key, and CPython frees
+unreferenced objects immediately. But it does not overwrite freed memory, `bytes` are immutable, and the cryptography
+library copies keys into its own contexts. Traces may therefore remain until the memory is reused.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class OpenKeys:
-    """The keys of an unsealed node. `close` takes them from everyone who still has the barrier."""
+    """The keys of an unsealed node. `close` also disables the barrier for callers that still hold it."""
 
     __slots__ = ("_root_key", "_source", "barrier")
 
@@ -40,12 +40,12 @@ class OpenKeys:
         random_bytes: Callable[[int], bytes],
         refresh: Callable[[], Awaitable[None]] | None = None,
     ) -> OpenKeys:
-        """The keys in the keyring's record. Raises Corruption when the root key does not open it."""
+        """Decrypt the keyring record. Raise Corruption if the root key does not decrypt it."""
         keyring = Keyring.unwrap(record.value, root_key, retained.wrapped.values())
         return cls(root_key, Barrier(keyring, random_bytes, fence=_fence(record), refresh=refresh), (record, retained))
 
     def adopt(self, record: Record, retained: RetainedKeyrings) -> None:
-        """Go over to a newer keyring. Raises Corruption."""
+        """Switch to a newer keyring. Raises Corruption."""
         if (record, retained) != self._source:
             self.barrier.adopt(Keyring.unwrap(record.value, self._root_key, retained.wrapped.values()), _fence(record))
             self._source = record, retained
@@ -56,7 +56,7 @@ class OpenKeys:
         self.adopt(record, retained)
 
     def lend(self, use: Callable[[bytes], T]) -> T:
-        """What `use` makes of the root key; it must not keep the key."""
+        """Call `use` with the root key and return its result. `use` must not retain the key."""
         return use(self._root_key)
 
     def close(self) -> None:

@@ -1,7 +1,7 @@
-"""What seals a node by itself: the loss of its quorum, and its removal from the cluster.
+"""Automatic sealing when a node loses its quorum or is removed from the cluster.
 
-The quorum watch is fed by a timer and by every request. The timer alone would not do: a node that was stopped and runs
-again may serve a request before its timer fires. So the barrier is handed out here, after the watch has decided.
+Quorum contact is checked by a timer and on every request. The timer alone is not enough: a process that resumes after a
+pause may serve a request before its timer fires. Requests therefore get the barrier from here, after the check.
 """
 
 from __future__ import annotations
@@ -20,15 +20,16 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.storage.barrier import Barrier
 
-# Seals a node that was removed from the cluster: it is not to hold the keys of a cluster that it is no part of.
-
 REASON = "this node was removed from the cluster"
 
 
 class RemovalGuard:
-    """Looks after each apply, and when the node is unsealed. A removal counts when it is committed, and when the node
-    was a member before in this process's life: the log of a node that is joining does not name it at first. A node that
-    does not learn of its removal is out of contact, which the quorum watch sees."""
+    """Seals a node that was removed from the cluster, so that only members hold the cluster's keys.
+
+    It checks after each apply and on unsealing. A removal counts once it is committed, and only if the node has been a
+    member since it started, because a joining node's log does not list it at first. A node that never learns of its
+    removal loses quorum contact, which QuorumGuard detects.
+    """
 
     def __init__(self, seal: SealManager, consensus: Consensus) -> None:
         self._seal = seal
@@ -37,13 +38,13 @@ class RemovalGuard:
         self._was_member = False
 
     def start(self) -> None:
-        """Look from now on. Call once."""
+        """Start watching. Call once."""
         assert not self._unsubscribe, "started twice"
         self._check()
         self._unsubscribe = [self._consensus.subscribe(self._applied), self._seal.on_change(self._changed)]
 
     def stop(self) -> None:
-        """Look no more. May be called again, and without `start`."""
+        """Stop watching. Idempotent, and safe without `start`."""
         unsubscribe, self._unsubscribe = self._unsubscribe, []
         for each in unsubscribe:
             each()
@@ -64,21 +65,22 @@ class RemovalGuard:
             _log.warning("sealed_on_removal", member=status.node_id)
 
 
-# When a node must seal itself for want of a quorum, as a pure machine: time and quorum contact in, hold or seal out.
+# QuorumWatch decides, from the time and the age of quorum contact, when a node must seal itself.
 #
-# idle --(fresh contact is seen)--> armed --(contact older than the grace, or not looked at for longer)--> idle, seal
+#     idle --(fresh contact)--> armed --(contact older than the grace, or no check for as long)--> idle, seal
 #
-# Only contact that this process has seen can be lost. A node that has had no quorum since its start is idle, and so is
-# one that was opened while it had none: whoever gave the shares knew what they were doing. Both are armed by the first
-# contact.
+# Only contact that this process has seen can be lost. A node is idle if it has had no quorum since it started, or if it
+# was deliberately unsealed without one. The first contact arms it.
 #
-# A node that was stopped (SIGSTOP, a suspended machine) must decide by what it knew *before*: the moment it runs again
-# it may read messages that were sent long ago, and take them for contact. So a gap between two observations that is
-# longer than the grace counts as contact lost for that long, whatever the contact said to be now.
+# A paused node (SIGSTOP, a suspended machine) must decide from what it knew *before* the pause: on resuming, it may
+# read old messages and mistake them for contact. A gap between observations that exceeds the grace period therefore
+# counts as lost contact, whatever the current contact age is.
 
 
 class Verdict(enum.Enum):
-    """What an observation calls for. LOST: seal, contact was lost for the grace. SLEPT: seal, nobody looked for it."""
+    """The result of an observation. LOST and SLEPT require sealing: there was no contact, or no observation, for the
+    grace period.
+    """
 
     HOLD = "hold"
     LOST = "lost"
@@ -86,11 +88,11 @@ class Verdict(enum.Enum):
 
 
 class QuorumWatch:
-    """One node's watch. All times are in seconds of one clock that never goes back and that runs while the machine is
-    suspended.
+    """Detects quorum loss. Times are seconds on a monotonic clock that also runs while the machine is suspended.
 
-    grace_s: how long contact may be lost. start_s: when this process began to take part, or later; contact up to that
-    moment is not contact but the beginning of the count.
+    grace_s: how long contact may be lost.
+    start_s: when this process joined consensus, or later. A contact time up to then is only the initial value, not real
+        contact.
     """
 
     def __init__(self, *, grace_s: float, start_s: float) -> None:
@@ -102,33 +104,34 @@ class QuorumWatch:
 
     @property
     def armed(self) -> bool:
-        """Whether contact was seen that can be lost."""
+        """Whether quorum contact was seen, so that losing it seals the node."""
         return self._armed
 
     @property
     def seen_s(self) -> float:
-        """When the watch was last fed."""
+        """The time of the last observation."""
         return self._seen_s
 
     def observe(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> Verdict:
-        """Feed the watch. contact_age_s: how long ago this node knew itself to be in contact with a quorum; since its
-        start when it never did. To be read after `now_s`, so that the contact is never taken for newer than it was.
-        alone: this node is the only voter, its own quorum, so that it cannot lose contact in its sleep.
+        """Record an observation. After returning LOST or SLEPT once, the watch is idle until it sees contact again.
 
-        LOST and SLEPT are said once; the watch is idle from then on until it sees contact again."""
+        contact_age_s: the age of the last quorum contact, or the uptime if there was none. Read it after `now_s`, so
+            that the contact never appears newer than it is.
+        alone: this node is the only voter, so it cannot lose contact during a pause.
+        """
         assert now_s >= self._seen_s, "time goes back"
         gap_s, self._seen_s = now_s - self._seen_s, now_s
         slept = gap_s > self.grace_s and not alone
         fresh = contact_age_s <= self.grace_s and now_s - contact_age_s > self._start_s
         lost = self._armed and (slept or not fresh)
-        # What is seen in the first moment after a sleep does not count; the next observation decides.
+        # The first observation after a pause does not count; the next one decides.
         self._armed = fresh and not slept
         if lost:
             return Verdict.SLEPT if slept else Verdict.LOST
         return Verdict.HOLD
 
     def opened(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> None:
-        """The node was given its keys now. Contact that was lost before is forgotten."""
+        """Record that the node was just unsealed, and forget any earlier loss of contact."""
         self._armed = False
         self.observe(now_s, contact_age_s, alone=alone)
 
@@ -138,34 +141,34 @@ class QuorumWatch:
 
 _INTERVAL_S_MAX = 1.0
 _FRESH_S_MAX = 0.05
-"""How old an observation may be for a request to rely on it, which saves asking consensus for every request."""
+"""The maximum age of an observation that a request may reuse, which avoids querying consensus on every request."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 class Handle(Protocol):
-    """A timer that was set."""
+    """A scheduled timer."""
 
     def cancel(self) -> None:
-        """Do not fire. May be called again."""
+        """Cancel the timer. Idempotent."""
         ...
 
 
 CallLater = Callable[[float, Callable[[], None]], Handle]
-"""Call back after so many seconds, as asyncio's event loop does."""
+"""Schedules a callback after a delay in seconds, like asyncio's `call_later`."""
 
 
 def call_later(delay_s: float, callback: Callable[[], None]) -> Handle:
-    """By the running event loop."""
+    """Schedule a callback on the running event loop."""
     return asyncio.get_running_loop().call_later(delay_s, callback)
 
 
 class QuorumGuard:
-    """The watch over one node's seal.
+    """Seals a node when it loses its quorum.
 
-    enabled: whether the node seals itself at all.
-    grace_s: see QuorumWatch.
-    on_sealed: called after each sealing for want of a quorum. Must not block.
+    enabled: whether the node seals itself on quorum loss.
+    grace_s: how long contact may be lost.
+    on_sealed: called each time this guard seals the node. Must not block.
     call_later: sets the timer.
     """
 
@@ -193,10 +196,10 @@ class QuorumGuard:
         self._timer: Handle | None = None
         self._unsubscribe: Callable[[], None] | None = None
         self.lost_quorum = False
-        """Whether the node holds no keys because this guard sealed it; until it is opened again."""
+        """Whether this guard sealed the node and it has not been unsealed since."""
 
     def start(self) -> None:
-        """Watch from now on. Call once, when consensus has started and before the node can be unsealed."""
+        """Start watching. Call once, after consensus has started and before the node can be unsealed."""
         assert self._unsubscribe is None, "started twice"
         self._unsubscribe = self._seal.on_change(self._changed)
         if self._enabled:
@@ -204,7 +207,7 @@ class QuorumGuard:
             self._on_timer()
 
     def stop(self) -> None:
-        """Watch no more. May be called again, and without `start`."""
+        """Stop watching. Idempotent, and safe without `start`."""
         if self._timer is not None:
             self._timer.cancel()
         if self._unsubscribe is not None:
@@ -213,13 +216,12 @@ class QuorumGuard:
 
     @property
     def barrier(self) -> Barrier:
-        """The barrier of the node's keys, for one request, once it is certain that the node may use them. Raises as
-        `SealManager.barrier`."""
+        """The barrier for one request, after checking quorum contact. Raises the errors of `SealManager.barrier`."""
         self.check()
         return self._seal.barrier
 
     def check(self) -> None:
-        """Seal the node if it must be sealed now."""
+        """Seal the node if quorum contact has been lost for the grace period."""
         watch = self._watch
         if watch is None or self._runtime.monotonic() - watch.seen_s < self._fresh_s:
             return
@@ -231,10 +233,10 @@ class QuorumGuard:
             return
         self.lost_quorum = True
         if verdict is Verdict.SLEPT:
-            reason = f"this node stood still for {now_s - before_s:.1f} s, longer than the grace of {self._grace_s:g} s"
+            reason = f"this node was paused for {now_s - before_s:.1f} s, longer than the grace of {self._grace_s:g} s"
         else:
             reason = f"contact with a quorum was lost for {self._grace_s:g} s"
-        # The keys go first: a log that blocks must not keep them.
+        # Drop the keys first, so that a blocked log cannot delay sealing.
         self._seal.seal(reason)
         _log.warning("sealed_on_quorum_loss", cause=verdict.value, grace_s=self._grace_s, contact_age_s=round(age_s, 3))
         self._on_sealed()

@@ -1,7 +1,7 @@
-"""Shares that only their holders can read: encrypted on the node that makes them, to OpenPGP keys or to age recipients.
+"""Encryption of key shares to OpenPGP keys or age recipients, on the node that generates them.
 
-The two libraries are extras of the distribution and imported by whoever asks for them. Their errors are not passed on:
-they render stack traces.
+Both libraries are optional extras and are imported on demand. Their errors are not passed on, because they contain
+stack traces.
 """
 
 from __future__ import annotations
@@ -20,36 +20,39 @@ KEY_CHARS_MAX = 64 * 1024
 
 
 class Recipients(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Whom the shares are for, one each, in their order.
+    """The recipients of the shares, one per share, in order.
 
-    kind: "pgp" (keys: OpenPGP certificates, ASCII-armored or base64) or "age" (keys: "age1..." or an SSH public key).
+    kind: "pgp" (`keys` are OpenPGP certificates, ASCII-armored or base64) or "age" ("age1..." or SSH public keys).
     """
 
     kind: str
     keys: tuple[str, ...]
 
     def fingerprints(self) -> tuple[str, ...]:
-        """What distinguishes the recipients: OpenPGP fingerprints in hexadecimal digits; age recipients as they are."""
+        """Return the hexadecimal OpenPGP fingerprints, or the age recipients unchanged."""
         if self.kind == "pgp":
             return tuple(str(_certificate(key, number).fingerprint) for number, key in enumerate(self.keys, 1))
         return self.keys
 
     def encrypt(self, texts: Sequence[str]) -> tuple[str, ...]:
-        """Each text for its recipient, ASCII-armored. Raises InvalidArgument for a key that cannot be used."""
+        """Encrypt each string to its recipient, ASCII-armored. Raise InvalidArgument for an unusable key."""
         assert len(texts) == len(self.keys), "one recipient for each text"
-        one = _pgp if self.kind == "pgp" else _age
-        return tuple(one(text, key, number) for number, (text, key) in enumerate(zip(texts, self.keys, strict=True), 1))
+        encrypt_to = _pgp if self.kind == "pgp" else _age
+        return tuple(
+            encrypt_to(text, key, number) for number, (text, key) in enumerate(zip(texts, self.keys, strict=True), 1)
+        )
 
 
 def checked(kind: str, keys: Sequence[str], count: int) -> Recipients:
-    """Recipients that were seen to work. count: how many there must be.
+    """Return exactly `count` recipients, after a trial encryption to each.
 
-    Raises InvalidArgument, and Unimplemented when the library is not installed on this node."""
+    Raises InvalidArgument, or Unimplemented if the library is not installed on this node.
+    """
     field = "pgp_keys" if kind == "pgp" else "age_recipients"
     if len(keys) != count:
-        raise InvalidArgument(f"{count} keys are needed, one for each share, and {len(keys)} were given", field=field)
+        raise InvalidArgument(f"{count} keys are needed, one for each share, but {len(keys)} were given", field=field)
     if any(not 0 < len(key) <= KEY_CHARS_MAX for key in keys):
-        raise InvalidArgument(f"a key has 1 to {KEY_CHARS_MAX} characters", field=field)
+        raise InvalidArgument(f"each key must have 1 to {KEY_CHARS_MAX} characters", field=field)
     recipients = Recipients(kind, tuple(keys))
     recipients.encrypt(["trial"] * count)
     return recipients
@@ -65,17 +68,17 @@ def _pgp(text: str, key: str, number: int) -> str:
 
 
 def _pgp_problem(certificate: Any) -> str:
-    """Why nothing can be encrypted to a key, and what its holder does about it."""
+    """Return why a key cannot be used for encryption, and how to fix it."""
     if certificate.is_revoked:
-        return "is revoked: make another one"
+        return "is revoked: generate a new key"
     try:
         _ = certificate.expiration
-    except RuntimeError:  # no signature of the key on itself counts
+    except RuntimeError:  # the key has no valid self-signature
         return (
-            "vouches for itself with signatures that are not trusted any more, such as those over SHA-1: make them anew"
-            " with `gpg --cert-digest-algo SHA512 --quick-set-expire FINGERPRINT 2y`, and once more with '*' behind it"
+            "has self-signatures that are no longer trusted, such as SHA-1 signatures: renew them with `gpg"
+            " --cert-digest-algo SHA512 --quick-set-expire FINGERPRINT 2y`, and repeat that with '*' appended"
         )
-    return "has no valid key for encryption (any more): renew it, or add one"
+    return "has no valid key for encryption: renew the encryption subkey or add one"
 
 
 def _certificate(key: str, number: int) -> Any:
@@ -89,7 +92,7 @@ def _certificate(key: str, number: int) -> Any:
         return _library("pysequoia", "pgp").Cert.from_bytes(raw)
     except RuntimeError:
         problem = f"OpenPGP key {number} cannot be read"
-    raise InvalidArgument(f"{problem}: give an exported public key, ASCII-armored or base64", field="pgp_keys")
+    raise InvalidArgument(f"{problem}: provide an exported public key, ASCII-armored or base64", field="pgp_keys")
 
 
 def _age(text: str, key: str, number: int) -> str:
@@ -99,7 +102,7 @@ def _age(text: str, key: str, number: int) -> str:
         return bytes(pyrage.encrypt(text.encode(), [kind.Recipient.from_str(key.strip())], armored=True)).decode()
     except (pyrage.RecipientError, pyrage.EncryptError):
         problem = f"age recipient {number} cannot be used"
-    raise InvalidArgument(f"{problem}: give an age1... recipient or an SSH public key", field="age_recipients")
+    raise InvalidArgument(f"{problem}: provide an age1... recipient or an SSH public key", field="age_recipients")
 
 
 def _library(name: str, extra: str) -> Any:
@@ -107,6 +110,6 @@ def _library(name: str, extra: str) -> Any:
         return __import__(name)
     except ImportError:
         raise Unimplemented(
-            f"this node cannot encrypt shares so: install holdfast-secrets[{extra}] on every node that may "
-            "lead, or have the shares shown in the clear"
+            f"this node lacks the library for encrypting shares: install holdfast-secrets[{extra}] on every"
+            " node that can become the leader, or request unencrypted shares"
         ) from None

@@ -1,6 +1,6 @@
-"""The seal's record: how the root key is wrapped under the Shamir-split share key, and what the seal is.
+"""The seal configuration record, which holds the root key wrapped under the Shamir-split share key.
 
-It stands in the clear under `cluster_key("seal/shamir")`, since a sealed node must read it. Nothing in it is secret.
+It is stored unencrypted under `cluster_key("seal/shamir")`, because a sealed node must read it. It holds no secret.
 
     record      = feature level (1 byte) msgpack of SealConfig
     check value = the first 8 bytes of HMAC-SHA-256(share key, "holdfast/seal/check/1" and the binding)
@@ -9,8 +9,8 @@ It stands in the clear under `cluster_key("seal/shamir")`, since a sealed node m
     binding     = cluster id, set id (4 bytes), shares (1), threshold (1); also the wrap's associated data, after
                   "holdfast/seal/wrap/1", format and nonce
 
-The check value distinguishes a wrong set of shares from a damaged record. It is computed from 256 bits that fewer
-shares than the threshold say nothing about, so that it helps nobody to guess them.
+The check value distinguishes wrong shares from a damaged record. It is derived from a 256-bit key about which fewer
+shares than the threshold reveal nothing, so it does not help to guess the key.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ from holdfast.storage.keyring import KEY_BYTES
 from holdfast.storage.keys import cluster_key
 
 SEAL_KEY = feature_level.SEAL_KEY
-"""Where the SealConfig is."""
+"""The storage key of the SealConfig."""
 
 KEYRING_KEY = cluster_key("keyring")
-"""Where the keyring is, wrapped under the root key."""
+"""The storage key of the keyring, which is wrapped under the root key."""
 
 PUBLIC_KEY = cluster_key("keyring/public")
 """Where a replicating cluster stores the public key of its root key (`storage/key_wrapping.py`), for its primary."""
@@ -50,10 +50,11 @@ _REMEDY = "restore it from a peer or a snapshot"
 
 
 class SealConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The Shamir seal of a cluster.
+    """The configuration of a cluster's Shamir seal.
 
-    cluster_id: a random UUID in its text form. created_ms: Unix time in milliseconds, by the clock of the node that
-    initialised the cluster. check_value, wrapped_root_key: see the module.
+    cluster_id: a random UUID string.
+    created_ms: Unix time in milliseconds, on the clock of the node that initialized the cluster.
+    check_value, wrapped_root_key: defined in the module docstring.
     """
 
     cluster_id: str
@@ -66,7 +67,7 @@ class SealConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     wrapped_root_key: bytes
 
     def well_formed(self) -> bool:
-        """Whether the numbers and lengths can be those of a seal."""
+        """Return whether all counts and lengths are valid."""
         return (
             len(self.set_id) == SET_ID_BYTES
             and 1 <= self.threshold <= self.shares <= 255
@@ -75,28 +76,32 @@ class SealConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         )
 
     def verify(self, share_key: bytes) -> None:
-        """Raises ShareRejected when `share_key` is not the one this seal was made with."""
+        """Raise ShareRejected unless `share_key` is this seal's share key."""
         if not hmac.compare_digest(_check_value(share_key, self._binding), self.check_value):
             raise rejected(
                 "wrong_set",
-                "the shares given together do not open the seal: at least one of them is not genuine. All of them were"
-                " forgotten; begin again, and try other holders' shares if it happens again",
+                "the submitted shares do not reconstruct the unseal key: at least one of them is not genuine."
+                " All of them were discarded; start again, and use other holders' shares if this repeats",
             )
 
     def unwrap(self, share_key: bytes) -> bytes:
-        """The root key, 32 bytes. Raises ShareRejected as `verify`, and Corruption when the share key is right and the
-        wrapped key does not open."""
+        """Return the 32-byte root key.
+
+        Raise ShareRejected like `verify`, or Corruption if the share key is correct but decryption fails.
+        """
         self.verify(share_key)
         header = self.wrapped_root_key[:_HEADER_BYTES]
         if header[0] != _WRAP_FORMAT:
-            raise Corruption(f"the wrapped root key has the unknown format {header[0]}: run a version that knows it")
+            raise Corruption(f"the wrapped root key has the unknown format {header[0]}: run a version that supports it")
         cipher = AESGCM(_wrap_key(share_key, self._binding))
         try:
             root_key = cipher.decrypt(
                 header[1:], self.wrapped_root_key[_HEADER_BYTES:], _WRAP_PURPOSE + header + self._binding
             )
         except InvalidTag:
-            raise Corruption(f"the shares are right and the wrapped root key does not open: {_REMEDY}") from None
+            raise Corruption(
+                f"the shares are correct, but the wrapped root key cannot be decrypted: {_REMEDY}"
+            ) from None
         assert len(root_key) == KEY_BYTES
         return root_key
 
@@ -117,7 +122,7 @@ def make_config(
     threshold: int,
     random_bytes: Callable[[int], bytes],
 ) -> SealConfig:
-    """The seal that opens `root_key` to `share_key`, each 32 bytes. `random_bytes` gives the nonce."""
+    """Create a seal configuration that wraps `root_key` under `share_key`, both 32 bytes."""
     assert len(root_key) == KEY_BYTES
     assert len(share_key) == SECRET_BYTES
     binding = _binding(cluster_id, set_id, shares, threshold)
@@ -139,12 +144,12 @@ def make_config(
 
 
 def encode_config(config: SealConfig, level: FeatureLevel = FeatureLevel.V0_2) -> bytes:
-    """The record's stored form. level: the cluster's; the default is for a pending seal, which any version may read."""
+    """Encode the record with the cluster's feature level. The default is for a pending seal: any version reads it."""
     return bytes((level,)) + msgspec.msgpack.encode(config)
 
 
 def decode_config(value: bytes) -> SealConfig:
-    """The record in `value`. Raises Corruption when it is not one that this version can read."""
+    """Decode the record. Raise Corruption if this version cannot read it."""
     level_of(value)
     config = decode_record(value[1:], SealConfig, "the seal's record")
     if not config.well_formed():

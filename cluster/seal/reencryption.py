@@ -1,16 +1,15 @@
-"""Bringing everything that is stored under the active key term, in the background, and dropping old terms.
+"""Background re-encryption of all records under the active key term, and removal of unused terms.
 
-The leader goes through the records in the order of their physical keys, a page at a time. One batch writes a page's
-old records anew and the place it has come to, with the revision of each record as precondition, so that a write that
-comes in between wins and the page is looked at again. After a change of leader the next one goes on from the stored
-place.
+The leader scans the records in physical key order, one page at a time. One batch rewrites a page's old records and
+stores the cursor, with each record's revision as a precondition, so a concurrent write wins and the page is scanned
+again. A new leader resumes from the stored cursor.
 
-What is written meanwhile is of the active term (see `rotation`), also behind the place. So when a pass for term T has
-come to the end, no record is under a term below T. What remembers request ids is not gone through: it forgets by itself
-(cluster time), and terms are dropped only when it has forgotten what it held when the pass began.
+Concurrent writes use the active term (see `rotation`), also behind the cursor. So once a pass for term T finishes, no
+record uses a term below T. Request records are not scanned: they expire by cluster time, and terms are dropped only
+after all request records that existed at the start of the pass have expired.
 
-Engines are not asked: what is rewritten is ciphertext of the same plaintext. Its revision changes, so a request that
-read the record before evaluates once more.
+Engines are not involved, because the plaintext does not change. A record's revision does change, so a request that read
+the record earlier is evaluated again.
 """
 
 from __future__ import annotations
@@ -34,13 +33,13 @@ from holdfast.storage.transaction import Transaction
 PATH = "cluster/keys/reencryption"
 
 PAGE = 64
-"""How many records one step looks at together."""
+"""The number of records per page."""
 
 PAGES_PER_STEP_MAX = 16
-"""How many pages without anything to do one step passes over."""
+"""The maximum number of pages without old records that one step skips."""
 
 REQUESTS_GONE_MS = 180_000
-"""Cluster time after which no request id from before is remembered: 120 s, and a minute to be sure."""
+"""Cluster time after which all earlier request records have expired: 120 s plus a one-minute margin."""
 
 TIMEOUT_S = 10.0
 
@@ -48,13 +47,13 @@ _REWRITTEN_BYTES_MAX = MAX_BATCH_BYTES // 2
 
 
 class Pass(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How far a pass has come.
+    """The progress of a re-encryption pass.
 
-    target: the term that everything is brought to.
-    cursor: the last physical key passed.
-    scanned, rewritten: records.
-    finished_ms: 0 while it goes on.
-    requests_gone_ms: the cluster time from which old request ids are forgotten.
+    target: the key term that records are re-encrypted under.
+    cursor: the last physical key scanned.
+    scanned, rewritten: record counts.
+    finished_ms: 0 while the pass is running.
+    requests_gone_ms: the cluster time at which the request records from before the pass have expired.
     """
 
     target: int
@@ -67,7 +66,7 @@ class Pass(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 async def load(transaction: Transaction) -> Pass | None:
-    """The latest pass. Raises Corruption."""
+    """Return the latest pass, if any. Raises Corruption."""
     stored = await transaction.get(PATH)
     if stored is None:
         return None
@@ -75,7 +74,7 @@ async def load(transaction: Transaction) -> Pass | None:
 
 
 class Reencryption:
-    """The work, on the leader."""
+    """Runs re-encryption on the leader."""
 
     def __init__(
         self,
@@ -91,8 +90,10 @@ class Reencryption:
         self._page = page
 
     async def step(self, policy: KeyPolicy) -> int | None:
-        """Do a little. Returns how many records were rewritten; None when there is nothing to do. Raises what
-        `propose` raises; nothing is lost then."""
+        """Run one step, and return the number of records rewritten, or None if there is no work.
+
+        Raises the errors of `propose`; the step can then be retried.
+        """
         barrier = self._seal.barrier
         transaction = Transaction(self._consensus, barrier)
         at = await load(transaction)
@@ -115,7 +116,7 @@ class Reencryption:
         return None
 
     async def _go_on(self, transaction: Transaction, at: Pass) -> int:
-        """Pass over what is new, up to a page that has old records; rewrite those."""
+        """Skip up-to-date pages until one has old records, and rewrite those."""
         barrier = self._seal.barrier
         own = barrier.physical(PATH)
         for _ in range(PAGES_PER_STEP_MAX):
@@ -139,14 +140,14 @@ class Reencryption:
 
     async def _rewrite(self, transaction: Transaction, at: Pass, old: list[tuple[bytes, Record]]) -> int:
         if len(old) == 1 and len(old[0][1].value) > _REWRITTEN_BYTES_MAX:
-            # As large as a batch may be, so it goes alone; the next step finds it done and passes over it.
+            # The record may fill a whole batch, so it is written alone; the next step then skips it.
             done = await self._commit(None, at, old)
         else:
             done = await self._commit(transaction, msgspec.structs.replace(at, rewritten=at.rewritten + len(old)), old)
         return len(old) if done else 0
 
     async def _commit(self, transaction: Transaction | None, at: Pass, old: list[tuple[bytes, Record]]) -> bool:
-        """Rewrite records and, with a transaction, store the place. False: something was written in between."""
+        """Rewrite records and, given a transaction, store the cursor. Return False on a concurrent write."""
         barrier = self._seal.barrier
         if transaction is None:
             assert barrier.fence is not None, "the keyring of an open node is stored"
@@ -161,7 +162,7 @@ class Reencryption:
         return isinstance(await self._consensus.propose(batch, timeout_s=TIMEOUT_S), Applied)
 
     async def _drop_terms(self, at: Pass, policy: KeyPolicy) -> None:
-        """Drop the terms that nothing is under and that the policy does not keep."""
+        """Drop the terms that no record uses and that the policy does not retain."""
         if self._consensus.status().cluster_time_ms < at.requests_gone_ms:
             return
         barrier = self._seal.barrier
@@ -179,7 +180,7 @@ class Reencryption:
         )
 
     async def _secondaries_may_lose_keys(self) -> bool:
-        """Whether a secondary may run release 0.2.0, which does not retain the keys that its own records need."""
+        """Return whether a secondary may run release 0.2.0, which does not retain the keys that its records need."""
         standing, seal = await standing_of(self._consensus), await self._consensus.get(SEAL_KEY)
         if standing is None or not standing.secondaries or seal is None:
             return False
@@ -188,7 +189,7 @@ class Reencryption:
 
 def _is_under_a_term_before(target: int, key: bytes, record: Record) -> bool:
     if key[:1] == KeyClass.CLUSTER.value and int.from_bytes(key[1:3], "big") <= CLEAR_SEGMENT_BYTES_MAX:
-        return False  # the records that a sealed node reads: not behind the barrier
+        return False  # records that a sealed node reads are not encrypted by the barrier
     return envelope.term_of(record.value) < target
 
 

@@ -1,14 +1,14 @@
-"""Rekey: new shares, and a new threshold, for the root key. A ceremony of the holders of the shares in force.
+"""Rekey: the holders of the current key shares generate a new set of shares, with a new threshold.
 
-    init -> current shares up to their threshold -> new shares handed out, once
-         -> (verification) new shares up to the new threshold -> the new set is in force
+    init -> a threshold of current shares -> the new shares are returned, once
+         -> (verification) a threshold of new shares -> the new set takes effect
 
-With verification, the new seal waits in the ceremony's record, encrypted, and the old one stays in force until a
-threshold of the *new* shares has been seen to work. So no crash and no lost answer can leave a cluster whose shares
-nobody holds. Without it, the answer that carries the shares may be lost after the switch.
+With verification, the new seal configuration waits in the ceremony's encrypted record, and the old one stays in effect
+until a threshold of the *new* shares has been submitted. No crash or lost response can then leave a cluster whose
+shares no operator has. Without verification, the response with the new shares can be lost after the switch.
 
-The seal is one record, so that at any moment exactly one set opens the cluster. The root key changes only on request
-(`root_rotation.py`), and then always with verification.
+The seal configuration is one record, so exactly one set of shares is valid at any time. The root key changes only on
+request (`root_rotation.py`), and then always with verification.
 """
 
 from __future__ import annotations
@@ -47,10 +47,11 @@ _ATTEMPTS_MAX = 5
 
 
 class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What is replicated of a rekey.
+    """The replicated state of a rekey.
 
-    pending: the seal that waits for verification, in its stored form; empty before. verification_nonce: names the
-    verification round; empty before. replaces: the set whose holders had the new shares made; empty before.
+    pending: the encoded seal configuration that awaits verification; empty until the new shares are generated.
+    verification_nonce: identifies the verification round; empty until then.
+    replaces: the id of the share set that authorized the new shares; empty until then.
     rotate_root_key: whether the new shares are for a new root key; set only at feature level 2, and omitted otherwise.
     """
 
@@ -69,10 +70,12 @@ class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class RekeyStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A rekey as people are shown it. Nothing in it is secret.
+    """The status of a rekey. It contains no secret.
 
-    nonce: names the ceremony; empty when none is under way. progress, required: current shares given and needed.
-    verification_*: the same of the verification round, once there is one. set_id: of the shares in force.
+    set_id: the id of the current share set.
+    nonce: identifies the ceremony; empty if none is in progress.
+    progress, required: the number of current shares submitted and required.
+    verification_*: the nonce and progress of the verification round, once it has started.
     sealed_nodes: the nodes that did not receive the root key when its rotation completed.
     """
 
@@ -93,8 +96,12 @@ class RekeyStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NewShares(msgspec.Struct, frozen=True, kw_only=True):
-    """New shares, handed out this once. texts: the shares, or their encrypted forms. in_force: "yes"; "pending" until
-    they are verified; "unknown" when that cannot be found out now: keep both sets, the status will show it."""
+    """New key shares, which are returned only once.
+
+    texts: the shares, encrypted if there are recipients.
+    in_force: "yes"; "pending" until they are verified; or "unknown", in which case the holders must keep both sets
+        until the status shows which one is valid.
+    """
 
     texts: tuple[str, ...]
     set_id: str
@@ -108,7 +115,7 @@ class NewShares(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Rekey:
-    """The ceremony, on the leader. One at a time in a cluster. root_rotation: needed to change the root key."""
+    """Runs a rekey on the leader, one at a time per cluster. `root_rotation` is required to replace the root key."""
 
     def __init__(
         self,
@@ -128,19 +135,22 @@ class Rekey:
         self._store = CeremonyStore(PATH, RekeyRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
     def forget(self) -> None:
-        """Drop the shares given so far: this node leads no more, or is sealed. The ceremony itself goes on."""
+        """Discard the submitted shares, after losing leadership or being sealed. The ceremony continues."""
         self._current.forget()
         self._new.forget()
 
     async def status(self) -> RekeyStatus:
-        """What is under way. Raises as `CeremonyStore.open`."""
+        """Return the current status. Raises the errors of `CeremonyStore.open`."""
         return self._status(await self._store.open())
 
     async def init(
         self, *, shares: int, threshold: int, verify: bool, recipients: Recipients | None, rotate_root_key: bool = False
     ) -> RekeyStatus:
-        """Begin. shares, threshold: 0 stands for 5 and 3. Raises InvalidArgument; FailedPrecondition when one is under
-        way, or the root key cannot be rotated; OutcomeUnknown (the status shows it)."""
+        """Start a rekey. 0 for `shares` and `threshold` selects the defaults, 5 and 3.
+
+        Raises InvalidArgument; FailedPrecondition if a rekey is in progress or the root key cannot be rotated; or
+        OutcomeUnknown, which the status resolves.
+        """
         shares, threshold = split_counts(shares, threshold)
         async with self._one_by_one:
             view = await self._store.open()
@@ -162,18 +172,21 @@ class Rekey:
             return self._status(view)
 
     async def give(self, nonce: str, text: str, *, answer_by: float | None = None) -> RekeyStatus | NewShares:
-        """Give one of the shares in force. The one that reaches the threshold gets the new shares. answer_by: when to
-        stop asking whether they are in force (time of the event loop), so that the answer that brings them is in time.
+        """Submit a current share. The share that reaches the threshold returns the new shares.
 
-        Raises InvalidArgument (nonce), ShareRejected, FailedPrecondition; NotLeader, NoLeader, Overloaded or Conflict
-        when the new shares were not made: all shares are to be given again."""
+        answer_by: the event loop time at which to stop waiting for the commit, so that the response with the new shares
+            is still delivered.
+
+        Raises InvalidArgument (wrong nonce), ShareRejected or FailedPrecondition. NotLeader, NoLeader, Overloaded and
+        Conflict mean that no new shares were created and all shares must be submitted again.
+        """
         async with self._one_by_one:
             view = await self._store.open()
             record = _under_way(view)
             if record.pending:
                 raise FailedPrecondition(
-                    "the new shares were made and handed out and wait for verification: give them with"
-                    " `holdfast operator rekey -verify`, or cancel the rekey and begin again",
+                    "the new shares were already generated and await verification: submit them with `holdfast"
+                    " operator rekey -verify`, or cancel the rekey and start again",
                     details={"verification_nonce": record.verification_nonce},
                 )
             check_nonce(nonce, record.nonce)
@@ -183,18 +196,20 @@ class Rekey:
             return await self._make(view, view.config.unwrap(share_key), answer_by)
 
     async def verify(self, nonce: str, text: str) -> RekeyStatus:
-        """Give one of the new shares. The one that reaches the new threshold puts them in force. Raises as `give`;
-        OutcomeUnknown when it is not known whether they are (the status shows it, by its set id)."""
+        """Submit a new share for verification. The share that reaches the new threshold activates the new set.
+
+        Raises the errors of `give`, or OutcomeUnknown; the set id in the status then shows which set is valid.
+        """
         async with self._one_by_one:
             view = await self._store.open()
             record = _under_way(view)
             if not record.pending:
-                raise FailedPrecondition("there are no new shares to verify yet: give the current ones first")
+                raise FailedPrecondition("there are no new shares to verify yet: submit the current shares first")
             check_nonce(nonce, record.verification_nonce)
             if record.replaces not in ("", view.config.set_id.hex()):
                 raise FailedPrecondition(
-                    f"these new shares were to replace the set {record.replaces}, which is in force no more: a snapshot"
-                    " from the middle of a rekey was restored; cancel the rekey and begin again"
+                    f"these new shares were to replace the set {record.replaces}, which is no longer current:"
+                    " a snapshot taken during a rekey was restored; cancel the rekey and start again"
                 )
             pending = decode_config(record.pending)
             share_key = self._new.give(record.verification_nonce, pending, text)
@@ -203,8 +218,10 @@ class Rekey:
             return await self._put_in_force(view, pending, pending.unwrap(share_key))
 
     async def cancel(self, nonce: str = "") -> RekeyStatus:
-        """End the ceremony; the shares in force stay, and new ones that wait for verification are void. nonce: when
-        given, it must be the ceremony's. Raises FailedPrecondition when none is under way."""
+        """Cancel the rekey. The current shares stay valid, and any unverified new shares become void.
+
+        A non-empty `nonce` must match. Raise FailedPrecondition if no rekey is in progress.
+        """
         async with self._one_by_one:
             view = await self._store.open()
             record = _under_way(view)
@@ -217,12 +234,12 @@ class Rekey:
             return self._status(view)
 
     async def restart_verification(self) -> RekeyStatus:
-        """Forget the new shares given so far and name the round anew. Raises FailedPrecondition."""
+        """Discard the submitted new shares and generate a new verification nonce. Raises FailedPrecondition."""
         async with self._one_by_one:
             view = await self._store.open()
             record = _under_way(view)
             if not record.pending:
-                raise FailedPrecondition("there are no new shares to verify yet: give the current ones first")
+                raise FailedPrecondition("there are no new shares to verify yet: submit the current shares first")
             view.record = msgspec.structs.replace(record, verification_nonce=self._nonce())
             self._store.put(view, view.record)
             await self._commit(view)
@@ -230,22 +247,24 @@ class Rekey:
             return self._status(view)
 
     async def recover(self, nonce: str, root_key: bytes, *, answer_by: float | None = None) -> NewShares:
-        """Make the new shares of the ceremony under way without any of the current ones, for whoever came by the root
-        key in another way. Raises FailedPrecondition when the key is not the one that this node holds."""
+        """Generate the rekey's new shares from a root key that was obtained without shares.
+
+        Raise FailedPrecondition if the key differs from this node's root key.
+        """
         async with self._one_by_one:
             view = await self._store.open()
             record = _under_way(view)
             check_nonce(nonce, record.nonce)
             if record.pending:
-                raise FailedPrecondition("new shares wait for verification: verify them, or cancel the rekey")
+                raise FailedPrecondition("new shares await verification: verify them, or cancel the rekey")
             if not self._holds(root_key):
-                raise FailedPrecondition("what was recovered is not this cluster's root key: nothing was made")
+                raise FailedPrecondition("the recovered key is not this cluster's root key: no shares were generated")
             return await self._make(view, root_key, answer_by)
 
     async def _make(self, view: CeremonyView[RekeyRecord], root_key: bytes, answer_by: float | None) -> NewShares:
-        """New shares over the root key, in force or pending, and certainly so."""
+        """Generate new shares and commit them, as active or as pending verification."""
         record = _under_way(view)
-        config, made = make_share_set(
+        config, share_set = make_share_set(
             root_key=self._runtime.random_bytes(KEY_BYTES) if record.rotate_root_key else root_key,
             shares=record.shares,
             threshold=record.threshold,
@@ -255,7 +274,7 @@ class Rekey:
             random_bytes=self._runtime.random_bytes,
         )
         recipients = record.recipients
-        texts = made.texts if recipients is None else recipients.encrypt(made.texts)
+        texts = share_set.texts if recipients is None else recipients.encrypt(share_set.texts)
         pending_nonce = self._nonce() if record.verify else ""
         for _ in range(_ATTEMPTS_MAX):
             if pending_nonce:
@@ -270,24 +289,26 @@ class Rekey:
                 self._store.delete(view)
             wait_s = None if answer_by is None else answer_by - asyncio.get_running_loop().time()
             if wait_s is not None and wait_s <= 0:
-                raise Unavailable("there is no time left to answer: nothing was made; give the shares again, faster")
+                raise Unavailable(
+                    "the request's deadline is too close: no shares were generated; submit the shares again"
+                )
             try:
                 done = await self._store.commit(view, seal=None if pending_nonce else config, wait_s=wait_s)
             except OutcomeUnknown:
-                return _handed_out(record, made, texts, "unknown", pending_nonce)
+                return _handed_out(record, share_set, texts, "unknown", pending_nonce)
             if done:
-                return _handed_out(record, made, texts, "pending" if pending_nonce else "yes", pending_nonce)
-            # Something else came in between: a rotation, a re-encryption, or the end of this ceremony.
+                return _handed_out(record, share_set, texts, "pending" if pending_nonce else "yes", pending_nonce)
+            # A concurrent change: a rotation, a re-encryption, or the end of this ceremony.
             seen = view.seal_revision
             view = await self._store.open()
             if view.record != record or view.seal_revision != seen:
                 break
-        raise Conflict("the rekey was changed by someone else at the same time: nothing was made; ask for the status")
+        raise Conflict("the rekey was changed concurrently: no shares were generated; check its status")
 
     async def _put_in_force(self, view: CeremonyView[RekeyRecord], pending: SealConfig, root_key: bytes) -> RekeyStatus:
         rotation = self._rotation() if _under_way(view).rotate_root_key else None
         if rotation is None and not self._holds(root_key):
-            raise Corruption("the new seal opens another root key than this node holds: cancel the rekey")
+            raise Corruption("the new seal holds a different root key than this node: cancel the rekey")
         record, seen = view.record, view.seal_revision
         for _ in range(_ATTEMPTS_MAX):
             self._store.delete(view)
@@ -303,7 +324,7 @@ class Rekey:
             view = await self._store.open()
             if view.record != record or view.seal_revision != seen:
                 break
-        raise Conflict("the rekey was changed by someone else at the same time: ask for the status")
+        raise Conflict("the rekey was changed concurrently: check its status")
 
     def _rotation(self) -> RootRotation:
         if self._root_rotation is None:
@@ -315,7 +336,7 @@ class Rekey:
 
     async def _commit(self, view: CeremonyView[RekeyRecord]) -> None:
         if not await self._store.commit(view):
-            raise Conflict("the rekey was changed by someone else at the same time: ask for the status, try again")
+            raise Conflict("the rekey was changed concurrently: check its status and try again")
 
     def _status(self, view: CeremonyView[RekeyRecord]) -> RekeyStatus:
         config, record = view.config, view.record

@@ -1,13 +1,11 @@
-"""Committing a batch until it is certain whether it took effect.
+"""Commits a batch and determines with certainty whether it took effect.
 
-Who hands out keys that exist nowhere else must know. `commit` does not give up until the outcome is certain, as long as
-its time allows:
-
-- The batch carries a request record, and proposing it again gives the first attempt's outcome.
-- The caller names a proof that is found in the state once the batch has taken effect.
-- When leadership is lost, a read barrier of a later term settles it. A leader of a later term answers one only after it
-  has committed an entry of its own term, and then an older entry is either in the state by now or never will be (Raft
-  thesis, sections 3.6.2 and 6.4).
+A caller that returns keys which exist nowhere else needs a definite outcome. `commit` retries until its deadline:
+- The batch carries a request record, so proposing it again returns the first attempt's outcome.
+- The caller supplies a check that finds proof in the state once the batch has taken effect.
+- After leadership is lost, a read barrier in a later term settles the outcome. A leader confirms a barrier only after
+  committing an entry of its own term, and by then an older entry is either in the state or never will be (Raft thesis,
+  sections 3.6.2 and 6.4).
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ ATTEMPT_TIMEOUT_S = 10.0
 """How long one proposal or read barrier may take."""
 
 RECHECK_S = 0.25
-"""How long to wait for news before asking again, while the outcome is unknown."""
+"""The maximum wait between attempts while the outcome is unknown."""
 
 UNKNOWN = "it is not known whether the change took effect"
 
@@ -32,13 +30,14 @@ UNKNOWN = "it is not known whether the change took effect"
 async def commit(
     consensus: Consensus, batch: Batch, *, in_effect: Callable[[], Awaitable[bool]], news_of: bytes, wait_s: float
 ) -> bool:
-    """Commit a batch that has a request record. Returns whether it took effect; False: a precondition did not hold.
+    """Commit a batch that has a request record. Return False if a precondition failed.
 
-    in_effect: whether the local state proves that this batch took effect; it may raise, to end the attempt when the
-    state proves that it never will. news_of: a key that the batch changes. wait_s: how long to go on asking.
+    in_effect: returns whether the local state proves that the batch took effect. It may raise if the state proves that
+        it never will.
+    news_of: a key that the batch changes.
+    wait_s: the maximum time to wait for a definite outcome.
 
-    Raises NotLeader, NoLeader, Overloaded or InvalidArgument when it is certain that nothing was changed;
-    OutcomeUnknown when it is not.
+    Raises NotLeader, NoLeader, Overloaded or InvalidArgument if nothing was changed, and OutcomeUnknown otherwise.
     """
     assert batch.request is not None, "a batch that may be proposed twice says so"
     loop = asyncio.get_running_loop()
@@ -51,7 +50,7 @@ async def commit(
             news.note(consensus.status())  # a batch is appended in the term in which it is proposed, or not at all
             try:
                 outcome = await consensus.propose(batch, timeout_s=min(ATTEMPT_TIMEOUT_S, remaining_s))
-                # A Duplicate is this batch: the request key is its own random bytes.
+                # A Duplicate refers to this batch, because its request key is random.
                 return not isinstance(outcome, Conflicted) or await in_effect()
             except OutcomeUnknown:
                 appended = True
@@ -64,28 +63,28 @@ async def commit(
             if await _superseded(consensus, news.last_term_led, min(ATTEMPT_TIMEOUT_S, remaining_s)):
                 if await in_effect():
                     return True
-                appended = False  # nor will it ever be
+                appended = False  # the batch can never take effect
                 raise not_leading(consensus.status())
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(RECHECK_S, remaining_s)):
                     await news.arrived()
-    except Unavailable:  # this node is stopping, and can learn no more
+    except Unavailable:  # this node is stopping and cannot learn the outcome
         if not appended:
             raise
     finally:
         news.close()
-    raise OutcomeUnknown(f"{UNKNOWN}: look at the status once a leader is known")
+    raise OutcomeUnknown(f"{UNKNOWN}: check the status once a leader is elected")
 
 
 def not_leading(status: ConsensusStatus) -> HoldfastError:
-    """The error of a node that was asked to do what only a leader can do. Nothing was changed."""
+    """Return the error for a leader-only operation on another node. Nothing was changed."""
     if status.leader_id and status.leader_id != status.node_id:
-        return NotLeader("another node leads the cluster", details={"leader_id": status.leader_id})
-    return NoLeader("no leader is known: check that a majority of the nodes runs and can reach each other")
+        return NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
+    return NoLeader("no leader is known: check that a majority of the nodes are running and can reach each other")
 
 
 class _News:
-    """Watches for what can settle an unknown outcome, and for the terms in which this node leads."""
+    """Watches for events that can settle an unknown outcome, and tracks the last term in which this node led."""
 
     def __init__(self, consensus: Consensus, key: bytes) -> None:
         self.last_term_led = consensus.status().term
@@ -117,8 +116,10 @@ class _News:
 
 
 async def _superseded(consensus: Consensus, last_term_led: int, timeout_s: float) -> bool:
-    """Whether the local state now holds every entry that was ever appended in a term up to `last_term_led` and that
-    any later leader kept. This node appends only while it leads."""
+    """Return whether the local state now holds every surviving entry of the terms up to `last_term_led`.
+
+    This node appends entries only while it is the leader.
+    """
     if consensus.status().term <= last_term_led:
         return False
     try:

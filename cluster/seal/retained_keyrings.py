@@ -28,7 +28,7 @@ MARKER_KEY = cluster_key("keyring/old")
 MARKER = Put(MARKER_KEY, b"\x01")
 
 PAGE_BYTES = 256 * 1024
-"""How many bytes of keyrings one batch or one message holds, not counting the last keyring."""
+"""The maximum size of the keyrings in one batch or message, not counting the last keyring."""
 
 _SCANNED_AT_ONCE = 64
 _REVISION_BYTES = 8
@@ -42,12 +42,12 @@ class RetainedKeyrings(msgspec.Struct, frozen=True):
 
 
 def is_retained_keyring(key: bytes) -> bool:
-    """Whether a physical key is that of a retained keyring."""
+    """Return whether a physical key is that of a retained keyring."""
     return key.startswith(MARKER_KEY) and key != MARKER_KEY
 
 
 def retention_puts(state: StateMachine, changes: Iterable[Change]) -> Iterator[tuple[Put, ...]]:
-    """The writes that retain every keyring which `changes` replace, in batches. Each batch includes the marker."""
+    """Yield the writes that retain every keyring which `changes` replace, in batches that include the marker."""
     incoming = [put.value for change in changes for put in change.puts if put.key == KEYRING_KEY]
     if not incoming or (current := state.get(KEYRING_KEY)) is None:
         return
@@ -65,8 +65,10 @@ def retention_puts(state: StateMachine, changes: Iterable[Change]) -> Iterator[t
 
 
 def read_page(state: StateMachine, after: bytes) -> tuple[tuple[bytes, ...], bytes | None]:
-    """A page of retained keyrings for a secondary, without this cluster's link, and the cursor of the next page, if
-    there is one. after: a cursor; empty for the first page."""
+    """Return a page of retained keyrings for a secondary, without this cluster's link, and the next cursor, if any.
+
+    `after` is a cursor, or empty for the first page.
+    """
     page: list[bytes] = []
     size = 0
     for key, stored in state.stored_after(max(after, MARKER_KEY), successor(MARKER_KEY)):
@@ -78,7 +80,7 @@ def read_page(state: StateMachine, after: bytes) -> tuple[tuple[bytes, ...], byt
 
 
 async def load(consensus: Consensus, cached: RetainedKeyrings) -> RetainedKeyrings:
-    """The retained keyrings of the local state. Returns `cached` itself if nothing has changed since it was loaded."""
+    """Return the retained keyrings of the local state, or `cached` itself if they have not changed."""
     while (marker := await consensus.get(MARKER_KEY)) != cached.marker:
         wrapped: dict[bytes, bytes] = {}
         cursor = MARKER_KEY

@@ -32,7 +32,8 @@ from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Re
 from holdfast.storage.keys import CLEAR_NAMES_END, cluster_key
 
 _UNSENT_PREFIX = cluster_key("unsent/0000.0000")[: -len("0000.0000")]
-"""Where a superseded cluster sets records aside. They are not re-encrypted, so they may need retained keys."""
+"""The key prefix of a superseded cluster's unsent records. They are not re-encrypted, so they may need retained keys.
+"""
 
 _REWRITTEN_BYTES_MAX = MAX_BATCH_BYTES // 2
 _DELETED_AT_ONCE = 5000
@@ -42,9 +43,15 @@ _log = structlog.stdlib.get_logger(__name__)
 
 @dataclass
 class _Sweep:
-    """marker: the revision of the marker; 0 if nothing is retained. final_from_ms: the cluster time from which a sweep
-    may end in deletion. final: whether this one may. cursor: the last key visited; None once the sweep has ended.
-    dependent: records that need a retained key and cannot be rewritten here. undecryptable: records without a key."""
+    """The progress of a sweep.
+
+    marker: the revision of the marker; 0 if nothing is retained.
+    final_from_ms: the cluster time from which a new sweep may end in deletion.
+    final: whether this sweep may.
+    cursor: the last key visited; None once the sweep has ended.
+    dependent: the number of records that need a retained key and cannot be rewritten here.
+    undecryptable: the number of records that no key decrypts.
+    """
 
     marker: int
     final_from_ms: int
@@ -56,8 +63,11 @@ class _Sweep:
 
 @dataclass(frozen=True)
 class _Ownership:
-    """Which records this cluster may write. end: the first key that belongs to the primary; None on a primary. guard:
-    the precondition under which that is true."""
+    """The records that this cluster may write.
+
+    end: the first key that belongs to the primary; None on a primary.
+    guard: the precondition under which this holds.
+    """
 
     end: bytes | None
     guard: Precondition
@@ -67,7 +77,7 @@ class _Ownership:
 
 
 class Retirement:
-    """See the module. For one node; `step` is called while it leads and is unsealed."""
+    """Runs the sweeps. `step` is called while this node is the leader and unsealed."""
 
     def __init__(self, consensus: Consensus, seal: SealManager) -> None:
         self._consensus = consensus
@@ -81,8 +91,10 @@ class Retirement:
         self._sweep = self.undecryptable = None
 
     async def step(self, policy: KeyPolicy) -> int | None:
-        """Do a little. Returns how many records were rewritten; None when there is nothing to do. Raises what `propose`
-        raises; nothing is lost then."""
+        """Run one step, and return the number of records rewritten, or None if there is no work.
+
+        Raises the errors of `propose`; the step can then be retried.
+        """
         marker = await self._consensus.get(MARKER_KEY)
         ownership = await self._ownership()
         secondary = ownership.end is not None
@@ -117,7 +129,7 @@ class Retirement:
         return _Ownership(None if following is None else FIRST_KEYS[following.mode], guard)
 
     async def _is_complete(self) -> bool:
-        """Whether no copy is in progress."""
+        """Return whether no full copy from the primary is in progress."""
         bookmark = await self._consensus.get(BOOKMARK_KEY)
         return bookmark is None or decode(bookmark.value, Bookmark).whole
 
@@ -125,8 +137,11 @@ class Retirement:
         return any(key.startswith(_UNSENT_PREFIX) for key, _ in await self._consensus.scan(_UNSENT_PREFIX, 1))
 
     async def _discard_stale_pass(self, marker: int, *, secondary: bool) -> bool:
-        """Delete the progress of a re-encryption from before this cluster received another cluster's records. It proves
-        nothing about those, and would have keys dropped that they need. Returns whether there was any."""
+        """Delete the progress of a re-encryption from before this cluster received another cluster's records.
+
+        That pass proves nothing about the new records, and would drop keys that they need. Return whether there was
+        one.
+        """
         key = self._seal.barrier.physical(reencryption.PATH)
         record = await self._consensus.get(key)
         if record is None or (not secondary and record.revision > marker):
@@ -177,7 +192,7 @@ class Retirement:
         return 0
 
     def _decrypt(self, key: bytes, record: Record) -> tuple[bytes, bool]:
-        """The plaintext of a record, and whether it took a retained key. Raises Corruption."""
+        """Return a record's plaintext and whether it needed a retained key. Raises Corruption."""
         barrier = self._seal.barrier
         try:
             return barrier.decrypt_current(key, record.value), False
@@ -187,7 +202,7 @@ class Retirement:
     async def _finish(self, sweep: _Sweep, ownership: _Ownership) -> None:
         self.undecryptable = sweep.undecryptable
         if sweep.undecryptable:
-            # Not fatal: nobody has asked for these records, and a secondary that exits would stop receiving.
+            # Not fatal: no request has read these records, and a secondary that exits would stop replicating.
             _log.error(
                 "records_undecryptable",
                 records=sweep.undecryptable,

@@ -27,7 +27,11 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class RootRotation:
-    """On the leader. renew_wraps: see `ProviderWraps.renewed`. unseal_members: gives the other nodes the root key."""
+    """Rotates the root key on the leader.
+
+    renew_wraps: `ProviderWraps.renewed`.
+    unseal_members: sends the root key to the other nodes.
+    """
 
     def __init__(
         self,
@@ -49,8 +53,11 @@ class RootRotation:
         await self._recipients()
 
     async def prepare(self, new_root_key: bytes) -> Batch:
-        """What must be committed together with the seal of `new_root_key`. This node stays unsealed when that is
-        applied. Raises as `check`, and FailedPrecondition if an unseal provider does not respond."""
+        """Return the batch to commit together with the seal of `new_root_key`. This node stays unsealed when it
+        applies.
+
+        Raise FailedPrecondition if `check` fails or an auto-unseal provider does not respond.
+        """
         renewal = await self._renew_wraps(new_root_key)
         recipients, unchanged = await self._recipients()
         await self._seal.refresh()
@@ -77,7 +84,7 @@ class RootRotation:
         return sealed
 
     async def _recipients(self) -> tuple[list[bytes], Precondition]:
-        """The public keys of all secondaries, and the precondition that there are no others."""
+        """Return the public keys of all secondaries, and the precondition that there are no others."""
         seal, record = await self._consensus.get(SEAL_KEY), await self._consensus.get(STANDING_KEY)
         level_of(None if seal is None else seal.value).require(FeatureLevel.V0_3, "Rotating the root key")
         if record is None:

@@ -1,10 +1,9 @@
-"""Replacing the key that encrypts the data: a new key term, and the end of old ones.
+"""Rotation of the data encryption key: adding a key term and dropping old terms.
 
-Each is one batch, that of the keyring's record, so that no crash can fall between two steps. A node may read a record
-of the new term before it has taken up the keyring, because one apply brought both; it then looks at the keyring again
-(`Barrier.refresh`), which the same state holds. What was encrypted under the old term and is not applied yet conflicts
-with the fence (`Barrier.fence`) and is made again. So every record with a higher revision than the keyring's is of its
-active term.
+Each operation is one write of the keyring record, so it is atomic. A node may read a record of the new term before it
+has loaded the new keyring, because one apply delivered both; it then reloads the keyring from the same state
+(`Barrier.refresh`). An unapplied write that was encrypted under the old term conflicts with the fence (`Barrier.fence`)
+and is retried. Every record with a higher revision than the keyring's therefore uses the active term.
 """
 
 from __future__ import annotations
@@ -27,8 +26,12 @@ _ATTEMPTS_MAX = 5
 
 
 class KeyTerm(msgspec.Struct, frozen=True, kw_only=True):
-    """The key term that is active. installed_ms: Unix time in milliseconds; 0 when it is not known. terms: how many the
-    keyring holds, this one included. oldest: the lowest of them."""
+    """The active key term.
+
+    installed_ms: Unix time in milliseconds; 0 if unknown.
+    terms: the number of terms in the keyring, including this one.
+    oldest: the lowest term in the keyring.
+    """
 
     term: int
     installed_ms: int
@@ -37,7 +40,7 @@ class KeyTerm(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def key_term(seal: SealManager) -> KeyTerm:
-    """The active term, as this node has it. Raises Sealed or Uninitialized."""
+    """Return the active term of this node's keyring. Raises Sealed or Uninitialized."""
     keyring = seal.barrier.keyring
     terms = keyring.terms
     active = keyring.active_term
@@ -47,10 +50,10 @@ def key_term(seal: SealManager) -> KeyTerm:
 async def rotate(
     consensus: Consensus, seal: SealManager, *, random_bytes: Callable[[int], bytes], now_ms: int
 ) -> KeyTerm:
-    """Make a new key term and have it encrypt from now on. On the leader.
+    """Add a key term and make it the active one. Leader only.
 
-    Raises Sealed; NotLeader, NoLeader or Overloaded (nothing was changed); FailedPrecondition at the most terms
-    allowed; OutcomeUnknown (the status shows it; one rotation more does no harm).
+    Raises Sealed; NotLeader, NoLeader or Overloaded (nothing was changed); FailedPrecondition if the keyring is full;
+    or OutcomeUnknown (check the status; an extra rotation is harmless).
     """
     await _replace(consensus, seal, lambda keyring: keyring.rotated(random_bytes, now_ms=now_ms), random_bytes)
     return key_term(seal)
@@ -64,7 +67,7 @@ async def drop_terms(
     random_bytes: Callable[[int], bytes],
     guard: Precondition,
 ) -> None:
-    """Drop key terms under which nothing is encrypted. guard: the record that proves it. Raises as `rotate`."""
+    """Drop unused key terms. `guard` is the record that proves them unused. Raises the errors of `rotate`."""
     await _replace(consensus, seal, lambda keyring: keyring.without(terms), random_bytes, (guard,))
 
 
@@ -74,7 +77,7 @@ def replacing_batch(
     random_bytes: Callable[[int], bytes],
     guards: tuple[Precondition, ...] = (),
 ) -> Batch:
-    """The batch that replaces the keyring in use by a changed one. It conflicts if that is not the stored keyring."""
+    """Return a batch that replaces the keyring. It conflicts unless the loaded keyring is the stored one."""
     barrier = seal.barrier
     assert barrier.fence is not None, "the keyring of an open node is stored"
     changed = change(barrier.keyring)
@@ -90,7 +93,7 @@ async def _replace(
     random_bytes: Callable[[int], bytes],
     guards: tuple[Precondition, ...] = (),
 ) -> None:
-    """Put a changed keyring in the place of the stored one."""
+    """Replace the stored keyring with a changed one, retrying on a conflict."""
     for _ in range(_ATTEMPTS_MAX):
         await consensus.read_barrier(timeout_s=TIMEOUT_S)
         await seal.refresh()
@@ -101,4 +104,4 @@ async def _replace(
             return
         if outcome.key != KEYRING_KEY:
             break
-    raise Conflict("the keyring was changed by someone else at the same time: look at the status and try again")
+    raise Conflict("the keyring was changed concurrently: check the key status and try again")

@@ -1,8 +1,8 @@
-"""The seal of one node: whether it holds the keys, and how it comes to hold them and lets go of them.
+"""One node's seal: initialization, unsealing, sealing and access to the keys.
 
-Reads the seal's and the keyring's record from the node's own replicated state, so that a node unseals without asking
-anyone. The state machine is in `state`, the collecting of shares in `unseal`, initialisation in `initialize`; here they
-meet consensus and the clock. All methods are called from the event-loop thread.
+The seal configuration and the keyring are read from the local replicated state, so a node can unseal without contacting
+a peer. This module connects the state machine (`state`), share collection (`unseal`) and initialization (`initialize`)
+to consensus and the clock. All methods are called from the event loop thread.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ from holdfast.storage.transaction import Transaction
 SEAL_TYPE = "shamir"
 
 _LOST_SHARES = (
-    "this cluster was initialised by a request that never got its answer, so nobody holds its shares: stop all nodes,"
-    " empty their data folders and initialise again; nothing was stored yet"
+    "this cluster was initialized by a request whose response was lost, so nobody holds its shares: stop all"
+    " nodes, empty their data directories and initialize again; no data was stored yet"
 )
 
 _UNDELIVERED_MAX = 64
 
 CATCH_UP_S = 5.0
-"""How long a share that this node does not know the set of waits for a leader to report newer ones, in seconds."""
+"""How long, in seconds, a node waits to catch up with the leader when it receives a share of an unknown set."""
 
 T = TypeVar("T")
 
@@ -55,8 +55,9 @@ T = TypeVar("T")
 class SealManager:
     """Holds a node's keys while it is unsealed.
 
-    cluster_name: kept with the keys when this node initialises the cluster. outcome_wait_s: how long an
-    initialisation asks for its outcome before it gives up."""
+    cluster_name: stored with the keys if this node initializes the cluster.
+    outcome_wait_s: how long an initialization waits for a definite outcome.
+    """
 
     def __init__(
         self,
@@ -78,10 +79,10 @@ class SealManager:
         self._expected_root_key = b""
         self._last_seal_reason = ""
         self._last_seal_time_s: float | None = None
-        self._for_cluster = False  # whether every share given in the ceremony under way was given for the cluster
+        self._for_cluster = False  # whether every share submitted so far was for a cluster-wide unseal
         self.was_unsealed = False
         """Whether this node has held the current root key since it was started."""
-        self._undelivered: deque[bytes] = deque(maxlen=_UNDELIVERED_MAX)  # set ids of shares that never got out
+        self._undelivered: deque[bytes] = deque(maxlen=_UNDELIVERED_MAX)  # ids of share sets that were never delivered
         self._initializing = asyncio.Lock()
         self._listeners: list[Callable[[SealStatus], None]] = []
         self._records_changed = asyncio.Event()
@@ -89,9 +90,10 @@ class SealManager:
         self._follower: asyncio.Task[None] | None = None
 
     async def load(self) -> None:
-        """Take up the local state, sealed, and follow its changes from now on. Call once, when consensus has started.
+        """Load the local state, sealed, and follow its changes. Call once, after consensus has started.
 
-        Raises Corruption when the seal's record is damaged."""
+        Raise Corruption if the seal record is damaged.
+        """
         assert self._follower is None, "loaded twice"
         self._consensus.set_eligible(eligible=False)
         self._unsubscribe = self._consensus.subscribe(self._applied)
@@ -100,7 +102,7 @@ class SealManager:
         self._follower.add_done_callback(_report)
 
     async def close(self) -> None:
-        """Seal, and stop following the state. May be called again."""
+        """Seal the node and stop following the state. Idempotent."""
         self.seal("the node is stopping")
         if self._unsubscribe is not None:
             self._unsubscribe()
@@ -116,20 +118,20 @@ class SealManager:
 
     @property
     def sealed(self) -> bool:
-        """Whether this node holds no keys (an uninitialised one holds none)."""
+        """Whether this node holds no keys. An uninitialized node counts as sealed."""
         return self._state is not SealState.UNSEALED
 
     @property
     def barrier(self) -> Barrier:
-        """The barrier of this node's keys, for one request: ask again for the next. Raises Uninitialized or Sealed."""
+        """The barrier, valid for one request: do not cache it. Raises Uninitialized or Sealed."""
         if self._keys is not None:
             return self._keys.barrier
         if self._state is SealState.UNINITIALIZED:
             raise _uninitialized()
-        raise Sealed("this node holds no keys: unseal it with `holdfast operator unseal`, or ask another node")
+        raise Sealed("this node is sealed: unseal it with `holdfast operator unseal`, or use another node")
 
     def status(self) -> SealStatus:
-        """The current state. Needs no keys and no quorum."""
+        """Return the seal status. Needs no keys and no quorum."""
         consensus, config, progress = self._consensus.status(), self._config, self._progress
         return SealStatus(
             type=SEAL_TYPE,
@@ -150,26 +152,26 @@ class SealManager:
         )
 
     def on_change(self, callback: Callable[[SealStatus], None]) -> Callable[[], None]:
-        """Call `callback` after each change of state, when it is complete; returns the unsubscriber. Must not block."""
+        """Register a non-blocking callback for completed state changes, and return a function that unregisters it."""
         self._listeners.append(callback)
         return lambda: self._listeners.remove(callback)
 
     async def initialize(
         self, *, shares: int, threshold: int, bootstrap: Callable[[Transaction], Awaitable[T]]
     ) -> tuple[Shares, T]:
-        """Make the cluster's keys. Returns the shares and what `bootstrap` returned; they exist nowhere else.
+        """Generate the cluster's keys. Return the only copy of the shares and the result of `bootstrap`.
 
-        shares, threshold: 0 stands for 5 and 3. bootstrap: puts the first records into the same batch; it runs before
-        anything is committed. The node is sealed afterwards.
+        shares, threshold: 0 selects the defaults, 5 and 3.
+        bootstrap: adds the initial records to the same batch, before anything is committed.
 
-        Raises InvalidArgument; AlreadyInitialized; NotLeader, NoLeader or Overloaded when nothing was changed;
-        OutcomeUnknown when it is not known whether anything was, and the shares are lost (see the message). A request
-        that is cancelled while it commits loses its shares too; `status` says so if the keys were made.
+        The node remains sealed. Raises InvalidArgument; AlreadyInitialized; NotLeader, NoLeader or Overloaded if
+        nothing was changed; or OutcomeUnknown, in which case the shares are lost (see the message). A request that is
+        cancelled during the commit also loses its shares; `status` reports this if the keys were committed.
         """
         shares, threshold = initialize.split_counts(shares, threshold)
         async with self._initializing:
             await self._check_can_initialize()
-            made = await initialize.prepare(
+            prepared = await initialize.prepare(
                 self._consensus,
                 shares=shares,
                 threshold=threshold,
@@ -179,28 +181,33 @@ class SealManager:
                 random_bytes=self._runtime.random_bytes,
             )
             try:
-                await initialize.commit(self._consensus, made.batch, made.seal_record, wait_s=self._outcome_wait_s)
+                await initialize.commit(
+                    self._consensus, prepared.batch, prepared.seal_record, wait_s=self._outcome_wait_s
+                )
                 await self.refresh()
             except (OutcomeUnknown, Fatal, asyncio.CancelledError):
-                self._undelivered.append(made.shares.set_id)
+                self._undelivered.append(prepared.shares.set_id)
                 raise
             except AlreadyInitialized:
                 await self.refresh()
                 raise self._already_initialized() from None
-            return made.shares, made.bootstrapped
+            return prepared.shares, prepared.bootstrapped
 
     async def unseal(self, share: str) -> SealStatus:
-        """Give one share. Opens the node when it reaches the threshold; a node that is open stays so.
+        """Submit one share, and unseal the node if it reaches the threshold. Does nothing on an unsealed node.
 
-        Raises Uninitialized; ShareRejected (see `shares.decode` and `UnsealProgress.give`); Corruption when the shares
-        are right and a record does not open."""
+        Raises Uninitialized; ShareRejected (see `shares.decode` and `UnsealProgress.give`); or Corruption if the shares
+        are correct but a record cannot be decrypted.
+        """
         if self.sealed:
             await self._give(share, for_cluster=False)
         return self.status()
 
     async def unseal_for_cluster(self, share: str) -> bool:
-        """Give one share for all nodes: as `unseal`, and a node that is open takes shares too. Returns whether the
-        shares are now proved to be a threshold, and every one of them was given for the cluster. Raises as `unseal`."""
+        """Submit one share for a cluster-wide unseal. Like `unseal`, but an unsealed node also accepts shares.
+
+        Return whether a valid threshold is reached and every share was submitted for the whole cluster.
+        """
         return await self._give(share, for_cluster=True)
 
     async def _give(self, share: str, *, for_cluster: bool) -> bool:
@@ -212,7 +219,7 @@ class SealManager:
             self._adopt(seal_record)
         if self._config is None or self._progress is None:
             raise _uninitialized()
-        # No await from here on: nothing can seal, reset or rekey between the share and the open node.
+        # No await from here on, so no seal, reset or rekey can happen between the share and unsealing.
         if self._keys is not None and not for_cluster:
             return False
         first = self._progress.given == 0
@@ -226,42 +233,46 @@ class SealManager:
         return self._for_cluster
 
     async def _catch_up(self) -> None:
-        """Wait until the local state is the cluster's, for it may have been initialised or rekeyed while this node was
-        away. Raises ShareRejected when no leader can be reached: then nobody knows which set counts."""
+        """Wait until the local state is current: the cluster may have been initialized or rekeyed without this node.
+
+        Raise ShareRejected if no leader is reachable, because the current share set is then unknown.
+        """
         try:
             await self._consensus.read_barrier(timeout_s=CATCH_UP_S)
         except NoLeader:
             if self._config is not None:
                 raise shares.rejected(
                     "other_set",
-                    f"the share is not of the set {self._config.set_id.hex()}, the newest that this node knows, and it"
-                    " reaches no leader that would know a newer one: use shares of this set, or, if the cluster was"
-                    " rekeyed since, try again when a majority of its nodes runs",
+                    f"the share does not belong to the set {self._config.set_id.hex()}, the newest that this"
+                    " node knows, and the node cannot reach a leader to check for a newer set: use shares of"
+                    " this set or, if the cluster was rekeyed since, try again when a majority of its nodes"
+                    " are running",
                 ) from None
 
     async def unseal_with_root_key(self, root_key: bytes) -> SealStatus:
-        """Open the node with the root key itself, which another member handed over. A node that is open stays so.
+        """Unseal the node with the root key itself. Does nothing on an unsealed node.
 
-        Raises Uninitialized; FailedPrecondition when the key does not open the keyring; Corruption when the seal's
-        record is damaged. A damaged keyring cannot be distinguished from a wrong key here; shares tell."""
+        Raises Uninitialized; FailedPrecondition if the key does not decrypt the keyring; or Corruption if the seal
+        record is damaged. Only unsealing with shares can distinguish a damaged keyring from a wrong key.
+        """
         seal_record, keyring_record = await self._read_records()
         self._adopt(seal_record)
         if self._config is None:
             raise _uninitialized()
-        # No await from here on: see above.
+        # No await from here on, as in `_give`.
         if self._keys is None:
             record = _present(keyring_record)
             try:
                 Keyring.unwrap(record.value, root_key)
             except Corruption:
                 raise FailedPrecondition(
-                    "the root key that was handed over does not open this node's keyring; unseal the node with shares"
+                    "the received root key does not decrypt this node's keyring; unseal the node with shares"
                 ) from None
             self._open(root_key, record)
         return self.status()
 
     def with_root_key(self, use: Callable[[bytes], T]) -> T:
-        """What `use` makes of the root key, to be handed to another member. Raises as `barrier`."""
+        """Call `use` with the root key and return its result. Raises the errors of `barrier`."""
         _ = self.barrier
         assert self._keys is not None
         return self._keys.lend(use)
@@ -272,24 +283,27 @@ class SealManager:
         self._expected_root_key = root_key
 
     def open_keyring(self, wrapped: bytes, retained: Iterable[bytes] | None = None) -> Keyring:
-        """A keyring that this cluster stored earlier, possibly under a former root key. The caller closes it.
-        retained: the retained keyrings that go with it; by default the current ones.
+        """Decrypt a keyring that this cluster stored earlier, possibly under a former root key. The caller closes it.
 
-        Raises as `barrier`, and Corruption."""
+        retained: the retained keyrings that belong to it; by default the current ones.
+
+        Raises Corruption and the errors of `barrier`.
+        """
         known = self.barrier.keyring.linked_keys
         others = self._retained.wrapped.values() if retained is None else retained
         return self.with_root_key(lambda root_key: Keyring.unwrap(wrapped, root_key, others, known))
 
     def reset_unseal(self) -> SealStatus:
-        """Forget the shares given so far."""
+        """Discard the submitted shares."""
         if self._progress is not None:
             self._progress.reset()
         return self.status()
 
     def seal(self, reason: str) -> None:
-        """Drop the keys and all shares given; requests under way fail with Sealed at their next use of the barrier.
+        """Drop the keys and all submitted shares. Running requests fail with Sealed when they next use the barrier.
 
-        reason: shown in the status; never a secret. A node that holds no keys keeps its earlier reason."""
+        reason: shown in the status; never a secret. A node that is already sealed keeps its earlier reason.
+        """
         if self._progress is not None:
             self._progress.reset()
         if self._keys is None:
@@ -300,8 +314,10 @@ class SealManager:
         self._move(SealEvent.CLOSED)
 
     async def refresh(self) -> None:
-        """Take up the seal's and the keyring's record as they are in the local state now. Runs by itself after every
-        apply that changes them; needs a call only when the whole state was replaced. Raises Corruption."""
+        """Reload the seal configuration and the keyring from the local state. Raises Corruption.
+
+        This runs automatically after every apply that changes them. Call it after the whole state was replaced.
+        """
         seal_record, keyring_record = await self._read_records()
         self._adopt(seal_record)
         if self._keys is None:
@@ -344,8 +360,10 @@ class SealManager:
             raise self._already_initialized()
 
     async def _read_records(self) -> tuple[Record | None, Record | None]:
-        """Both records as they stood together: read until nothing changed between two readings. Loads the retained
-        keyrings that go with them."""
+        """Return a consistent pair of seal and keyring records, by reading until two reads agree.
+
+        Also loads the matching retained keyrings.
+        """
         before = await self._consensus.get(SEAL_KEY), await self._consensus.get(KEYRING_KEY)
         while True:
             self._retained = await retained_keyrings.load(self._consensus, self._retained)
@@ -355,10 +373,10 @@ class SealManager:
             before = now
 
     def _adopt(self, seal_record: Record | None) -> None:
-        """Make the configuration that of the record. Shares given towards another set are forgotten."""
+        """Load the configuration from the record, discarding any shares submitted for a different one."""
         if seal_record is None:
             if self._config is not None:
-                raise Corruption("the seal's record has vanished from this node's state: restore it from its peers")
+                raise Corruption("the seal's record is missing from this node's state: restore the node from its peers")
             return
         config = decode_config(seal_record.value)
         if self._config == config:
@@ -374,7 +392,7 @@ class SealManager:
             self._move(SealEvent.KEYS_MADE)
 
     def _open(self, root_key: bytes, keyring_record: Record | None) -> None:
-        """Hold the keys. Whoever comes by the root key, by shares or otherwise, ends here."""
+        """Decrypt the keyring and become unsealed. Every unseal method ends here."""
         assert self._keys is None, "opened twice"
         self._keys = OpenKeys.unwrap(
             root_key, _present(keyring_record), self._retained, self._runtime.random_bytes, self.refresh
@@ -402,13 +420,13 @@ class SealManager:
             try:
                 await self.refresh()
             except Fatal as error:
-                self.seal("the node's state is doubtful: its process ends")
+                self.seal("the node's state may be corrupt, so its process is exiting")
                 self._runtime.on_fatal(error)
                 return
 
 
 def _report(follower: asyncio.Task[None]) -> None:
-    """Nothing waits for the follower while the node runs, so its failure must not stay unseen."""
+    """Report a failure of the task that follows the state, which is never awaited while the node runs."""
     if not follower.cancelled() and (error := follower.exception()) is not None:
         follower.get_loop().call_exception_handler(
             {"message": "the seal stopped following the replicated state", "exception": error, "task": follower}
@@ -417,9 +435,12 @@ def _report(follower: asyncio.Task[None]) -> None:
 
 def _present(keyring_record: Record | None) -> Record:
     if keyring_record is None:
-        raise Corruption("the seal is stored and the keyring is not: restore this node from its peers or a snapshot")
+        raise Corruption(
+            "the seal configuration is stored, but the keyring is missing: restore this node from its peers or a"
+            " snapshot"
+        )
     return keyring_record
 
 
 def _uninitialized() -> Uninitialized:
-    return Uninitialized("the cluster has no keys yet: run `holdfast operator init`")
+    return Uninitialized("the cluster is not initialized: run `holdfast operator init`")

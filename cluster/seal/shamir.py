@@ -16,13 +16,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 SHARES_MAX = 255
-"""The most shares there can be: x runs from 1 to 255, and 0 is where the secret is."""
+"""The maximum number of shares: x runs from 1 to 255, and the secret is at x = 0."""
 
 _POLYNOMIAL_LOW = 0x1B  # 0x11b without x^8
 
 
 def multiply(vector: int, scalar: int, length: int = 1) -> int:
-    """Each of the `length` bytes of `vector` times the byte `scalar`. Branches on `scalar` only: it must be public."""
+    """Multiply each of the `length` bytes of `vector` by the byte `scalar`. Branches on `scalar`: it must be public."""
     ones = int.from_bytes(b"\x01" * length, "big")
     low_bits = 0x7F * ones
     product = 0
@@ -36,7 +36,7 @@ def multiply(vector: int, scalar: int, length: int = 1) -> int:
 
 
 def inverse(scalar: int) -> int:
-    """The multiplicative inverse of a public byte other than 0: its 254th power."""
+    """Return the multiplicative inverse of a public non-zero byte, which is its 254th power."""
     if not 0 < scalar < 256:
         raise ValueError("only the bytes 1 to 255 have an inverse")
     result, square = 1, scalar
@@ -47,10 +47,11 @@ def inverse(scalar: int) -> int:
 
 
 def split(secret: bytes, shares: int, threshold: int, random_bytes: Callable[[int], bytes]) -> tuple[bytes, ...]:
-    """`shares` shares of `secret`, each one byte longer than it, of which any `threshold` recover it.
+    """Split `secret` into `shares` shares, each one byte longer than it, of which any `threshold` recover it.
 
-    random_bytes: cryptographically secure. A threshold of 1 is allowed for a single share only (which then holds the
-    secret itself). Raises ValueError on an empty secret or numbers out of range."""
+    `random_bytes` must be cryptographically secure. A threshold of 1 is allowed only for a single share, which then
+    contains the secret itself. Raise ValueError for an empty secret or counts out of range.
+    """
     if not secret:
         raise ValueError("the secret is empty")
     if not 1 <= shares <= SHARES_MAX:
@@ -68,12 +69,13 @@ def split(secret: bytes, shares: int, threshold: int, random_bytes: Callable[[in
 
 
 def combine(shares: Sequence[bytes]) -> bytes:
-    """The secret that the shares determine. With fewer than the threshold, or with a false share among them, the
-    result is a wrong secret: shares carry no proof of their own, so check the result against a key check value.
+    """Reconstruct the secret from shares.
 
-    Raises ValueError when the shares are not of one length, or an x is 0 or repeated."""
+    Too few shares, or a forged one, give a wrong secret without an error, so verify the result against a key check
+    value. Raise ValueError if the shares differ in length, or an x is 0 or repeated.
+    """
     if not shares or len({len(share) for share in shares}) != 1 or len(shares[0]) < 2:
-        raise ValueError("shares must be of one length, of two bytes at least")
+        raise ValueError("all shares must have the same length, at least two bytes")
     xs = [share[-1] for share in shares]
     if 0 in xs or len(set(xs)) != len(xs):
         raise ValueError("the shares' x coordinates must be distinct and not 0")
@@ -85,7 +87,7 @@ def combine(shares: Sequence[bytes]) -> bytes:
 
 
 def _evaluate(coefficients: Sequence[int], x: int, length: int) -> int:
-    """Horner's rule, all bytes at once."""
+    """Evaluate all polynomials at `x` with Horner's rule."""
     value = 0
     for coefficient in reversed(coefficients):
         value = multiply(value, x, length) ^ coefficient
@@ -93,7 +95,7 @@ def _evaluate(coefficients: Sequence[int], x: int, length: int) -> int:
 
 
 def _weight_at_zero(x: int, xs: Sequence[int]) -> int:
-    """The Lagrange basis polynomial of `x` at 0: the product of other / (other - x); minus is exclusive-or."""
+    """Return the Lagrange basis polynomial of `x` at 0: the product of other / (other - x), where minus is XOR."""
     numerator = denominator = 1
     for other in xs:
         if other != x:

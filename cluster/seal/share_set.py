@@ -1,4 +1,4 @@
-"""A new set of shares over a root key: the share key, its split, and the seal's record that goes with them."""
+"""Generation of a share set for a root key: the share key, its shares and the matching seal configuration."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def make_share_set(
     created_ms: int,
     random_bytes: Callable[[int], bytes],
 ) -> tuple[SealConfig, Shares]:
-    """The seal that `threshold` of `shares` new shares open, and the shares. Changes nothing; the share key is gone."""
+    """Return a new seal configuration and its shares. Stores nothing, and discards the share key."""
     share_key, set_id = random_bytes(SECRET_BYTES), random_bytes(SET_ID_BYTES)
     config = make_config(
         root_key=root_key,
@@ -39,6 +39,6 @@ def make_share_set(
 
 
 def _check_recovers(cores: Sequence[bytes], threshold: int, share_key: bytes) -> None:
-    """The shares are the only way to the root key: see them work before anything depends on them."""
+    """Verify the shares before anything depends on them: they are the only way to the root key."""
     assert shamir.combine(cores[:threshold]) == share_key, "the first shares do not recover the key"
     assert shamir.combine(cores[-threshold:]) == share_key, "the last shares do not recover the key"

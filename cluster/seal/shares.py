@@ -1,11 +1,11 @@
-"""The text form of a share: what an operator keeps, types and pastes.
+"""The text encoding of a key share, as operators store and enter it.
 
     text     = "hfs1." base64url(payload), 61 characters
     payload  = set id (4 bytes) threshold (1) y (32) x (1) checksum (4), 42 bytes, so that base64 needs no padding
     checksum = the first 4 bytes of SHA-256("holdfast/seal/share/1" and the payload before it)
 
-The prefix carries the format's version. The checksum finds a mistyped share, the set id one that belongs to another set
-(an older one, another cluster), both before any threshold is reached. Neither proves that a share is genuine: only the
+The prefix carries the format version. The checksum detects a mistyped share, and the set id a share of another set (an
+older one, or another cluster's), both before the threshold is reached. Neither proves that a share is genuine: only the
 key check value of the whole set does. The set id and the threshold are public.
 """
 
@@ -19,16 +19,16 @@ from typing import Never
 from holdfast.proto.errors import ShareRejected
 
 SET_ID_BYTES = 4
-"""The length of a set id. It distinguishes sets by accident, not against an adversary."""
+"""The length of a set id. It detects accidental mix-ups, not attacks."""
 
 SECRET_BYTES = 32
 """The length of the key that is split."""
 
 CORE_BYTES = SECRET_BYTES + 1
-"""The length of a share proper: y and x, as Vault's."""
+"""The length of the raw share: y and x, as in Vault."""
 
 PREFIX = "hfs1."
-"""What every share of this format begins with."""
+"""The prefix of every share in this format."""
 
 _FAMILY = "hfs"
 _PURPOSE = b"holdfast/seal/share/1"
@@ -60,7 +60,7 @@ class Share:
         return self.core[-1]
 
     def encode(self) -> str:
-        """One line of printable ASCII. The only way a share's content leaves this object as text."""
+        """Encode the share as one line of printable ASCII. No other method reveals its content as text."""
         body = self.set_id + bytes((self.threshold,)) + self.core
         return PREFIX + base64.urlsafe_b64encode(body + _checksum(body)).decode("ascii")
 
@@ -73,7 +73,7 @@ class Share:
 
 @dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Shares:
-    """What an initialisation hands out, once: every share in its text form, in the order of their numbers."""
+    """The encoded shares that an initialization or a rekey returns once, ordered by share number."""
 
     set_id: bytes
     threshold: int
@@ -87,10 +87,11 @@ class Shares:
 
 
 def decode(text: str) -> Share:
-    """The share in a line of text; white space around it does not matter.
+    """Decode a share, ignoring surrounding whitespace.
 
-    Raises ShareRejected whose details["kind"] is "not_a_share" (it does not look like one), "unknown_version" or
-    "mistyped" (it looks like one, and its length, its characters or its checksum are wrong)."""
+    Raise ShareRejected with details["kind"] set to "not_a_share", "unknown_version" or "mistyped" (the prefix is
+    correct, but the length, a character or the checksum is wrong).
+    """
     text = text.strip()
     if not text.startswith(PREFIX):
         raise _unlike_a_share(text)
@@ -103,21 +104,23 @@ def decode(text: str) -> Share:
         )
     try:
         payload = base64.b64decode(encoded, altchars=b"-_", validate=True)
-    except ValueError:  # of characters outside the alphabet, or outside ASCII
+    except ValueError:  # characters outside the alphabet, or non-ASCII
         payload = b""
     body, checksum = payload[:-_CHECKSUM_BYTES], payload[-_CHECKSUM_BYTES:]
-    # Shorter than it must be when there was "=" among the characters; "+" and "/" are accepted beside "-" and "_" by
-    # some versions of b64decode, so the text must also be the one that encoding gives.
+    # The payload is too short if the text contained "=". Some versions of b64decode also accept "+" and "/", so reject
+    # those explicitly.
     if len(payload) != _PAYLOAD_BYTES or checksum != _checksum(body) or "+" in encoded or "/" in encoded:
         raise rejected("mistyped", f"the share is mistyped: its checksum does not match; {_CHECK_YOURS}")
     threshold, core = body[SET_ID_BYTES], body[SET_ID_BYTES + 1 :]
     if threshold == 0 or core[-1] == 0:
-        raise rejected("not_a_share", "this is not a share: its checksum matches and its numbers cannot be")
+        raise rejected(
+            "not_a_share", "this is not a share: its checksum matches, but its threshold or share number is 0"
+        )
     return Share(set_id=body[:SET_ID_BYTES], threshold=threshold, core=core)
 
 
 def rejected(kind: str, message: str) -> ShareRejected:
-    """The error for a share, with a machine-readable kind. The message never holds any part of a share's secret."""
+    """Return a share error with a machine-readable kind. The message must not contain any secret part of a share."""
     return ShareRejected(message, details={"kind": kind})
 
 
@@ -125,8 +128,8 @@ def _unlike_a_share(text: str) -> ShareRejected:
     if text.startswith(_FAMILY) and text[len(_FAMILY) : text.find(".")].isdigit():
         return rejected(
             "unknown_version",
-            f"the share is of another format than the one this version reads ({PREFIX[:-1]}): unseal with the version"
-            " of Holdfast that the shares were made with, or a newer one",
+            f"the share has a different format than this version supports ({PREFIX[:-1]}): unseal with the"
+            " version of Holdfast that generated the shares, or a newer one",
         )
     return rejected(
         "not_a_share",

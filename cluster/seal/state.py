@@ -1,9 +1,9 @@
-"""The states of a node's seal and what moves it between them: the whole table, and nothing else.
+"""The state machine of a node's seal.
 
-    uninitialised --(keys are made, here or elsewhere)--> sealed --(threshold reached)--> unsealed
-                                                            ^--(sealed for a reason)---------'
+    uninitialized --(keys are generated on any node)--> sealed --(threshold reached)--> unsealed
+                                                          ^-----------(sealed)------------'
 
-There is no way back to uninitialised: a cluster that has keys never loses the record of it.
+A node never returns to uninitialized.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class SealState(enum.Enum):
 
 
 class SealEvent(enum.Enum):
-    """What may happen to a node's seal."""
+    """An event that changes a node's seal state."""
 
     KEYS_MADE = "keys made"
     OPENED = "opened"
@@ -37,22 +37,22 @@ TRANSITIONS: Mapping[tuple[SealState, SealEvent], SealState] = {
     (SealState.SEALED, SealEvent.OPENED): SealState.UNSEALED,
     (SealState.UNSEALED, SealEvent.CLOSED): SealState.SEALED,
 }
-"""Every transition there is. Anything else is a mistake in this program."""
+"""All valid transitions. Any other transition is a bug."""
 
 
 def advance(state: SealState, event: SealEvent) -> SealState:
-    """The state after an event. Raises AssertionError for an event that cannot happen in `state`."""
+    """Return the state after an event. Raise AssertionError if the event is invalid in `state`."""
     following = TRANSITIONS.get((state, event))
     assert following is not None, f"{event.value!r} cannot happen to a node that is {state.value}"
     return following
 
 
 class SealStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """What SealStatusResponse says, but for the version of the software.
+    """The content of SealStatusResponse, except the software version.
 
-    threshold, shares: 0 before initialisation.
-    progress: distinct shares given in the ceremony `nonce` names.
-    last_seal_time_s: Unix time in seconds of the last sealing in this process's life; None when there was none.
+    threshold, shares: 0 before initialization.
+    progress: the number of distinct shares submitted in the unseal attempt `nonce`.
+    last_seal_time_s: Unix time in seconds at which this process was last sealed, or None.
     leader_id: empty when no leader is known.
     quorum_contact_age_s: as in ConsensusStatus.
     """

@@ -1,8 +1,7 @@
-"""The collecting of shares towards a threshold, as a pure machine: shares in, the share key or an error out.
+"""Collection of key shares up to the threshold. This module does no I/O.
 
-It knows one set (its id and threshold) and how to verify the key that the set makes. Shares live here between the first
-one and the threshold, and nowhere else; they are forgotten when the key is made, when the set turns out to be wrong,
-and at `reset`. Ceremonies other than unsealing that need a quorum of shares can be collected by the same machine.
+Submitted shares are held only here. They are discarded when the key is reconstructed, when verification fails, and on
+`reset`. Rekey and root token generation collect their shares with the same class.
 """
 
 from __future__ import annotations
@@ -16,10 +15,10 @@ _NONCE_BYTES = 16
 
 
 class UnsealProgress:
-    """One ceremony after another over one set of shares.
+    """Collects shares of one set, for one attempt at a time.
 
-    verify: raises ShareRejected when a key is not the one that was split.
-    random_bytes: gives the nonces that name the ceremonies; they are no secrets.
+    verify: raises ShareRejected if a reconstructed key is wrong.
+    random_bytes: generates the nonces that identify attempts; they are not secret.
     """
 
     def __init__(
@@ -35,34 +34,36 @@ class UnsealProgress:
 
     @property
     def nonce(self) -> str:
-        """Names the ceremony under way, 32 hex digits; empty when none is."""
+        """The id of the current attempt, 32 hex digits; empty if there is none."""
         return self._nonce
 
     @property
     def given(self) -> int:
-        """How many distinct shares were given in this ceremony: 0 to threshold - 1."""
+        """The number of distinct shares submitted in this attempt: 0 to threshold - 1."""
         return len(self._given)
 
     def give(self, share: Share) -> bytes | None:
-        """Take one share. Returns the share key (32 bytes) when this share reached the threshold, else None.
+        """Add a share. Return the 32-byte share key if this share reaches the threshold, otherwise None.
 
-        Raises ShareRejected: with details["kind"] "other_set" or "repeated", the progress stays as it was; with
-        "wrong_set" (the set does not make the key) all shares are forgotten."""
+        Raises ShareRejected. If details["kind"] is "other_set" or "repeated", the progress is unchanged; if it is
+        "wrong_set" (the shares do not reconstruct the key), all shares are discarded.
+        """
         if share.set_id != self.set_id:
             raise rejected(
                 "other_set",
-                f"the share belongs to the set {share.set_id.hex()} and this cluster is sealed with the set"
-                f" {self.set_id.hex()}: it is of another cluster or from before a rekey; use the shares of this set",
+                f"the share belongs to the set {share.set_id.hex()}, but this cluster is sealed with the set"
+                f" {self.set_id.hex()}: it is from another cluster or from before a rekey; use the shares of"
+                " this set",
             )
         if share.threshold != self.threshold:
             raise rejected(
                 "other_set",
-                f"the share names the set {share.set_id.hex()} and a threshold of {share.threshold} where this set has"
-                f" {self.threshold}: it is not of this cluster's set",
+                f"the share names the set {share.set_id.hex()} with a threshold of {share.threshold}, but this"
+                f" set's threshold is {self.threshold}: it does not belong to this cluster's set",
             )
         if share.x in self._given:
             raise rejected(
-                "repeated", f"share number {share.x} was given already: give another holder's share, or reset"
+                "repeated", f"share number {share.x} was already submitted: submit another holder's share, or reset"
             )
         if not self._nonce:
             self._nonce = self._random_bytes(_NONCE_BYTES).hex()
@@ -78,7 +79,7 @@ class UnsealProgress:
         return share_key
 
     def reset(self) -> None:
-        """Forget the shares given so far and end the ceremony."""
+        """Discard the submitted shares and end the attempt."""
         self._given.clear()
         self._nonce = ""
 

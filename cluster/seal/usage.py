@@ -1,10 +1,9 @@
-"""How many values the active term has encrypted, cluster-wide, so that it is replaced long before nonces may repeat.
+"""A cluster-wide count of encryptions under the active key term, so that it is rotated long before nonces may repeat.
 
-Only the leader encrypts what is stored, and it counts in memory. So it reserves in advance: a record says how many
-encryptions were reserved under the term, in blocks, and a leader takes a new block when half of its last one is used.
-What a leader reserved and did not use is lost when it stops leading or is sealed: the count is too high then, never
-too low. What it used before its first reservation was applied is made up for by the next leader's, which is larger by
-SLACK.
+Only the leader encrypts stored data, and it counts in memory, so it reserves encryptions in advance. A record holds the
+total reserved under the term, and a leader reserves another block when half of its last block is used. Unused
+reservations are lost when a leader steps down or is sealed, so the count can be too high but never too low. Each
+leader's first reservation is larger by SLACK, to cover encryptions made before a first reservation was applied.
 """
 
 from __future__ import annotations
@@ -25,21 +24,22 @@ BLOCK = 2**20
 """How many encryptions are reserved at a time."""
 
 SLACK = 2**17
-"""More than a leader can encrypt before its first reservation: the requests that a node handles at once (8,192), each
-evaluated as often as it may be (16)."""
+"""An upper bound on a leader's encryptions before its first reservation: 8,192 concurrent requests, each evaluated up
+to 16 times.
+"""
 
 TIMEOUT_S = 10.0
 
 
 class Usage(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """What was reserved under a term."""
+    """The number of encryptions reserved under a term."""
 
     term: int
     reserved: int
 
 
 async def reserved(transaction: Transaction, term: int) -> int:
-    """How many encryptions were reserved under a term: at least as many as there were. Raises Corruption."""
+    """Return the encryptions reserved under a term, an upper bound on the actual count. Raises Corruption."""
     stored = await transaction.get(PATH)
     if stored is None:
         return 0
@@ -48,24 +48,26 @@ async def reserved(transaction: Transaction, term: int) -> int:
 
 
 async def standing_of(consensus: Consensus) -> Standing | None:
-    """What the cluster is to others; None when it does not replicate."""
+    """Return the cluster's replication state, or None if replication is not enabled."""
     stored = await consensus.get(STANDING_KEY)
     return None if stored is None else decode(stored.value, Standing)
 
 
 async def promoted(consensus: Consensus, standing: Standing | None) -> bool:
-    """Whether this cluster was promoted since the last rotation: its old primary has counted, and may go on to encrypt
-    under the same key without knowing of the promotion."""
+    """Return whether this cluster was promoted since the last rotation.
+
+    Its former primary has its own count, and may keep encrypting under the same key, unaware of the promotion.
+    """
     keyring = await consensus.get(KEYRING_KEY)
     return standing is not None and keyring is not None and keyring.revision <= standing.epoch.after
 
 
 async def went_back(consensus: Consensus, barrier: Barrier) -> bool:
-    """Whether a restore brought back the count of an earlier time, or of a time before the first one: then nobody knows
-    what the key has encrypted since.
+    """Return whether a restore rolled back or removed the count, so that the key's real usage is unknown.
 
-    A restore makes every record as young as itself. The count is written anew only once this was asked, and a rotation
-    writes the keyring."""
+    A restore sets every record's revision to its own. The count is rewritten only after this check, and a rotation
+    rewrites the keyring.
+    """
     restored = consensus.status().restored_index
     if not restored:
         return False
@@ -75,22 +77,24 @@ async def went_back(consensus: Consensus, barrier: Barrier) -> bool:
 
 
 class EncryptionCount:
-    """The leader's reservations. block, slack: see the module."""
+    """Reserves encryptions for the leader. `block` and `slack` override BLOCK and SLACK."""
 
     def __init__(self, consensus: Consensus, seal: SealManager, *, block: int = BLOCK, slack: int = SLACK) -> None:
         self._consensus = consensus
         self._seal = seal
         self._block = block
         self._slack = slack
-        self._granted_for: tuple[int, int, Barrier] | None = None  # the term of leadership, the key term, who encrypts
-        self._granted = 0  # up to which of this node's own encryptions it has reserved
+        self._granted_for: tuple[int, int, Barrier] | None = None  # the Raft term, the key term and the barrier
+        self._granted = 0  # this node's encryption count up to which it has reserved
 
     async def step(self) -> int:
-        """Reserve what is needed. On the leader, again and again. Returns what is reserved under the active term by
-        all nodes. Raises what `propose` raises; nothing is lost then."""
+        """Reserve more encryptions if needed, and return the total reserved under the active term.
+
+        Called periodically on the leader. Raises the errors of `propose`; the step can then be retried.
+        """
         barrier = self._seal.barrier
         key_term, used = barrier.keyring.active_term, barrier.encryptions
-        # A node that was sealed and opened again counts from 0, and may have led all the while.
+        # A node that was sealed and unsealed counts from 0 again, even if it stayed the leader.
         reign = (self._consensus.reign(), key_term, barrier)
         first = reign != self._granted_for
         transaction = Transaction(self._consensus, barrier)

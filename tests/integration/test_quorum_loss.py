@@ -157,7 +157,7 @@ def test_a_node_that_slept_longer_than_the_grace_serves_no_stale_read_after_waki
             sleeper.signal(SIGCONT)
             reader.join()
             assert set(reader.answers) == {errors.Sealed}
-            assert "stood still" in running.seal_status(sleeper).last_seal_reason
+            assert "was paused" in running.seal_status(sleeper).last_seal_reason
             running.unseal(sleeper)
             await_serving(running, [sleeper])
 

@@ -144,7 +144,7 @@ class Front:
         self.process.machine.set_eligible(eligible=not sealed)
         if not sealed:
             what = "unsealed"
-        elif "stood still" in reason:
+        elif "was paused" in reason:
             what = "sealed: stood still"
         else:
             what = "sealed: quorum lost" if "quorum" in reason else "sealed by an operator"

@@ -1,1 +1,1 @@
-"""Unseal providers: further wraps of the root key, each under a key that something outside the cluster holds."""
+"""Auto-unseal providers: additional wraps of the root key, each under a key held outside the cluster."""

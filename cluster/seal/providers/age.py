@@ -1,6 +1,6 @@
-"""`age`: the key in a file beside the node. For development: who has the node's files has the key.
+"""The `age` provider: the key is a file on the node. For development only, since the node's files suffice to unseal.
 
-X25519 (age-encryption.org/v1), by pyrage. age has no associated data; the binding is held by our own envelope.
+Uses X25519 (age-encryption.org/v1) through pyrage. age has no associated data, so our envelope enforces the binding.
 """
 
 from __future__ import annotations
@@ -16,14 +16,13 @@ _RECIPIENT = re.compile(r"age1[0-9a-z]{58}")
 
 
 class AgeProvider:
-    """One identity file. recipient: whom to wrap to; the first identity of the file when it is empty."""
+    """Wraps keys with an age identity file. An empty `recipient` selects the file's first identity."""
 
     def __init__(self, *, recipient: str, identity_file: str) -> None:
         self._recipient = recipient
         self._identity_file = identity_file
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         del binding
         pyrage = _pyrage()
         if self._recipient:
@@ -36,14 +35,14 @@ class AgeProvider:
         return bytes(pyrage.encrypt(key, [recipient]))
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         del binding
         pyrage = _pyrage()
         try:
             return bytes(pyrage.decrypt(blob, self._identities(pyrage)))
         except pyrage.DecryptError:
             raise ProviderError(
-                Health.WRONG_KEY, f"no identity in {self._identity_file} opens the wrap; put the right one back"
+                Health.WRONG_KEY,
+                f"no identity in {self._identity_file} decrypts the wrapped key; restore the correct identity file",
             ) from None
 
     def _identities(self, pyrage: Any) -> list[Any]:
@@ -52,14 +51,16 @@ class AgeProvider:
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error)) from None
         try:
-            found = [pyrage.x25519.Identity.from_str(line.strip()) for line in lines if line.strip() and line[0] != "#"]
+            identities = [
+                pyrage.x25519.Identity.from_str(line.strip()) for line in lines if line.strip() and line[0] != "#"
+            ]
         except pyrage.IdentityError:
-            found = []
-        if not found:
+            identities = []
+        if not identities:
             raise ProviderError(
-                Health.MISCONFIGURED, f"{self._identity_file} holds no age X25519 identity (AGE-SECRET-KEY-1...)"
+                Health.MISCONFIGURED, f"{self._identity_file} contains no age X25519 identity (AGE-SECRET-KEY-1...)"
             )
-        return found
+        return identities
 
 
 def _pyrage() -> Any:
@@ -86,7 +87,7 @@ AGE = ProviderType(
     name="age",
     help="an age identity file on each node; for development only",
     parameters=(
-        Parameter("recipient", "the age1... recipient to wrap to; the identity file's own without it",
+        Parameter("recipient", "the age1... recipient to encrypt to; defaults to the identity file's recipient",
                   check=_check_recipient),
     ),
     credentials=AgeCredentials,

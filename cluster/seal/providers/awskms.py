@@ -1,6 +1,6 @@
-"""`awskms`: a symmetric key of AWS KMS, by boto3.
+"""The `awskms` provider: a symmetric AWS KMS key, through boto3.
 
-The binding is the encryption context, which KMS authenticates and shows in CloudTrail.
+The binding is the encryption context, which KMS authenticates and records in CloudTrail.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _MISCONFIGURED = frozenset({
 
 
 class AwsKmsProvider:
-    """One key."""
+    """Wraps keys with one AWS KMS key."""
 
     def __init__(self, *, key_id: str, region: str, endpoint: str, profile: str) -> None:
         self._key_id = key_id
@@ -40,14 +40,13 @@ class AwsKmsProvider:
         self._profile = profile
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """See Provider."""
-        answer = self._ask("encrypt", KeyId=self._key_id, Plaintext=key, EncryptionContext=binding.context)
-        return bytes(answer["CiphertextBlob"])
+        response = self._ask("encrypt", KeyId=self._key_id, Plaintext=key, EncryptionContext=binding.context)
+        return bytes(response["CiphertextBlob"])
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        """See Provider. The wrap says which key it is of: to name one would lock all nodes out once an alias moved."""
-        answer = self._ask("decrypt", CiphertextBlob=blob, EncryptionContext=binding.context)
-        return bytes(answer["Plaintext"])
+        """Unwrap without a key id: the ciphertext identifies its key, and an alias may have moved to another key."""
+        response = self._ask("decrypt", CiphertextBlob=blob, EncryptionContext=binding.context)
+        return bytes(response["Plaintext"])
 
     def _ask(self, operation: str, **arguments: object) -> dict[str, Any]:
         try:
@@ -70,33 +69,44 @@ class AwsKmsProvider:
                     retries={"total_max_attempts": 2, "mode": "standard"},
                 ),
             )
-            answer: dict[str, Any] = getattr(client, operation)(**arguments)
+            response: dict[str, Any] = getattr(client, operation)(**arguments)
         except exceptions.ClientError as error:
             raise _error_of(str(error.response.get("Error", {}).get("Code", ""))) from None
         except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError):
             raise ProviderError(
-                Health.MISCONFIGURED, "this node has no AWS credentials: see AWS's chain (environment, files, role)"
+                Health.MISCONFIGURED,
+                "this node has no AWS credentials: check the AWS credential chain (environment, shared files, role)",
             ) from None
         except (exceptions.HTTPClientError, exceptions.SSLError) as error:
-            problem = f"KMS cannot be reached ({describe_failure(error)}); see the network and the endpoint"
+            problem = f"KMS cannot be reached ({describe_failure(error)}); check the network and the endpoint"
             raise ProviderError(Health.UNREACHABLE, problem) from None
         except exceptions.BotoCoreError as error:
             raise ProviderError(
-                Health.MISCONFIGURED, f"the AWS client cannot be used ({type(error).__name__}); see region and profile"
+                Health.MISCONFIGURED,
+                f"the AWS client cannot be used ({type(error).__name__}); check region and profile",
             ) from None
-        return answer
+        return response
 
 
 def _error_of(code: str) -> ProviderError:
-    """The error that KMS's code stands for. Codes are names from AWS's documentation."""
-    shown = code if code.isalnum() and len(code) <= 64 else "an error without a code"
+    """Map a KMS error code to a ProviderError."""
+    safe_code = code if code.isalnum() and len(code) <= 64 else "an error without a code"
     if code in _WRONG_KEY:
-        return ProviderError(Health.WRONG_KEY, f"KMS says that the wrap is not of this key and context ({shown})")
+        return ProviderError(
+            Health.WRONG_KEY,
+            f"KMS reports that the wrapped key does not match this key and encryption context ({safe_code})",
+        )
     if code in _REFUSED:
-        return ProviderError(Health.REFUSED, f"KMS refuses this node's credentials ({shown}); see its IAM policy")
+        return ProviderError(
+            Health.REFUSED, f"KMS rejected this node's credentials ({safe_code}); check its IAM policy"
+        )
     if code in _MISCONFIGURED:
-        return ProviderError(Health.MISCONFIGURED, f"KMS cannot use the key as asked ({shown}); see key_id and region")
-    return ProviderError(Health.UNREACHABLE, f"KMS does not serve this now ({shown}); see the key's state and quotas")
+        return ProviderError(
+            Health.MISCONFIGURED, f"KMS cannot use the key for this operation ({safe_code}); check key_id and region"
+        )
+    return ProviderError(
+        Health.UNREACHABLE, f"KMS cannot serve the request now ({safe_code}); check the key's state and quotas"
+    )
 
 
 def _open(parameters: Mapping[str, str], credentials: AwsKmsCredentials, spent: str) -> AwsKmsProvider:
@@ -113,9 +123,9 @@ AWSKMS = ProviderType(
     name="awskms",
     help="a symmetric key of AWS KMS",
     parameters=(
-        Parameter("key_id", "the key's id, ARN or alias/NAME", required=True),
-        Parameter("region", "its region; the AWS chain's without it"),
-        Parameter("endpoint", "another endpoint, https://HOST[:PORT]", check=check_endpoint),
+        Parameter("key_id", "the KMS key id, ARN or alias/NAME", required=True),
+        Parameter("region", "the AWS region; defaults to the region in the node's AWS configuration"),
+        Parameter("endpoint", "a custom KMS endpoint, https://HOST[:PORT]", check=check_endpoint),
     ),
     credentials=AwsKmsCredentials,
     open=_open,

@@ -1,7 +1,7 @@
-"""`azurekeyvault`: an RSA key of Azure Key Vault, by its SDK.
+"""The `azurekeyvault` provider: an RSA key in Azure Key Vault, through the Azure SDK.
 
-The vault wraps with the key's newest version, and the wrap says which one it was: a rotation locks nobody out as long
-as the older version is there.
+The vault wraps with the newest key version, and the wrap records that version. Unsealing survives a key rotation as
+long as the older version exists.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _KEY = re.compile(r"[0-9A-Za-z-]{1,127}")
 
 
 class _Wrap(msgspec.Struct, frozen=True, array_like=True):
-    """key: its id with its version. sealed: by RSA-OAEP with SHA-256."""
+    """A wrapped key. `key` is the versioned key id, and `sealed` the RSA-OAEP (SHA-256) ciphertext."""
 
     key: str
     sealed: bytes
 
 
 class AzureKeyVaultProvider:
-    """One key. vault: its address."""
+    """Wraps keys with one Key Vault key. `vault` is the vault's URL."""
 
     def __init__(self, *, vault: str, key: str, credentials: AzureKeyVaultCredentials) -> None:
         self._vault = vault
@@ -45,19 +45,20 @@ class AzureKeyVaultProvider:
         self._credentials = credentials
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """See Provider. The envelope holds the binding."""
+        """Wrap a key. The envelope enforces the binding."""
         del binding
         done = self._ask(f"{self._vault}/keys/{self._key}", "wrap_key", key)
         return msgspec.msgpack.encode(_Wrap(done.key_id, done.encrypted_key))
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        """See Provider. What a wrap says of its key counts for the version alone: nothing else is asked than what was
-        set up."""
+        """Unwrap a key. Only the version is taken from the stored key id, so only the configured vault is contacted."""
         del binding
         try:
             wrap = msgspec.msgpack.decode(blob, type=_Wrap)
         except MALFORMED:
-            raise ProviderError(Health.WRONG_KEY, "the wrap is none of Azure Key Vault's") from None
+            raise ProviderError(
+                Health.WRONG_KEY, "the stored wrapped key is not an Azure Key Vault ciphertext"
+            ) from None
         version = wrap.key.rpartition("/")[2]
         return bytes(self._ask(f"{self._vault}/keys/{self._key}/{version}", "unwrap_key", wrap.sealed).key)
 
@@ -77,38 +78,38 @@ class AzureKeyVaultProvider:
         except exceptions.ClientAuthenticationError as error:
             if reason := tls_reason(error):
                 raise ProviderError(
-                    Health.UNREACHABLE, f"Azure's login service cannot be reached (TLS: {reason}); see ca_file"
+                    Health.UNREACHABLE, f"Azure's login service cannot be reached (TLS: {reason}); check ca_file"
                 ) from None
             raise ProviderError(
-                Health.REFUSED, "Azure refuses this node's identity; see tenant_id, client_id and its secret"
+                Health.REFUSED, "Azure rejected this node's identity; check tenant_id, client_id and the client secret"
             ) from None
         except exceptions.HttpResponseError as error:
             raise _error_of(error.status_code or 0, unwraps=operation == "unwrap_key") from None
         except exceptions.AzureError as error:
             raise ProviderError(
-                Health.UNREACHABLE, f"the vault cannot be reached ({describe_failure(error)}); see the network"
+                Health.UNREACHABLE, f"the vault cannot be reached ({describe_failure(error)}); check the network"
             ) from None
-        except ValueError as error:  # such as a challenge for another domain; its text may quote an answer
+        except ValueError as error:  # such as a challenge for another domain; its text may quote a response
             raise ProviderError(
-                Health.MISCONFIGURED, f"the Azure client cannot be used ({type(error).__name__}); see vault and key"
+                Health.MISCONFIGURED, f"the Azure client cannot be used ({type(error).__name__}); check vault and key"
             ) from None
 
     def _identity(self, options: dict[str, Any]) -> Any:
-        """The node's identity: what its entry says, else what Azure's own chain finds."""
+        """Return the credential from node.yaml, or else Azure's default credential chain."""
         try:
             from azure import identity
         except ImportError:
             raise _lacking() from None
-        given = self._credentials
-        if not given.client_id:
+        credentials = self._credentials
+        if not credentials.client_id:
             return identity.DefaultAzureCredential(exclude_interactive_browser_credential=True, **options)
         try:
-            secret = read_secret(file=given.secret_file)
+            secret = read_secret(file=credentials.secret_file)
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error)) from None
-        if given.authority:  # one that is not Microsoft's is nobody's business there
-            options = {**options, "authority": given.authority, "disable_instance_discovery": True}
-        return identity.ClientSecretCredential(given.tenant_id, given.client_id, secret, **options)
+        if credentials.authority:  # do not send a custom authority to Microsoft for discovery
+            options = {**options, "authority": credentials.authority, "disable_instance_discovery": True}
+        return identity.ClientSecretCredential(credentials.tenant_id, credentials.client_id, secret, **options)
 
 
 def _lacking() -> ProviderError:
@@ -116,18 +117,23 @@ def _lacking() -> ProviderError:
 
 
 def _error_of(status: int, *, unwraps: bool) -> ProviderError:
-    """The error that the status of an answer stands for."""
+    """Map an HTTP status to a ProviderError."""
     if status == 400 and unwraps:
-        return ProviderError(Health.WRONG_KEY, "the vault says that the wrap is not of this key")
+        return ProviderError(Health.WRONG_KEY, "the vault reports that the wrapped key does not match this key")
     if status == 404 and unwraps:
-        return ProviderError(Health.WRONG_KEY, "the vault lacks the version of the key that the wrap is of: restore it")
+        return ProviderError(
+            Health.WRONG_KEY, "the vault lacks the key version that the wrapped key needs: restore that version"
+        )
     if status in (401, 403):
         return ProviderError(
-            Health.REFUSED, f"the vault refuses this ({status}); see the identity's permissions and the key's state"
+            Health.REFUSED,
+            f"the vault denied the request ({status}); check the identity's permissions and the key's state",
         )
     if status in (400, 404, 405, 501):
-        return ProviderError(Health.MISCONFIGURED, f"the vault cannot use this key so ({status}); see vault and key")
-    return ProviderError(Health.UNREACHABLE, f"the vault does not serve this now ({status})")
+        return ProviderError(
+            Health.MISCONFIGURED, f"the vault cannot use this key for this operation ({status}); check vault and key"
+        )
+    return ProviderError(Health.UNREACHABLE, f"the vault cannot serve the request now ({status})")
 
 
 def _check_vault(text: str) -> None:

@@ -1,4 +1,4 @@
-"""The kinds of providers there are: a new one is a file and a line here."""
+"""The registry of provider types. A new type needs one module and one entry here."""
 
 from __future__ import annotations
 
@@ -16,4 +16,4 @@ from holdfast.cluster.seal.providers.transit import TRANSIT
 _KINDS = (TRANSIT, AWSKMS, AZUREKEYVAULT, GCPCKMS, PKCS11, AGE)
 
 TYPES: Mapping[str, ProviderType[Any]] = {kind.name: kind for kind in _KINDS}
-"""By name."""
+"""The provider types by name."""

@@ -1,7 +1,7 @@
-"""What an unseal provider is, to the code that uses one. A new kind is one file and one line in `catalogue`.
+"""The interface of an auto-unseal provider. A new type needs one module and one entry in `catalogue`.
 
-A provider wraps short secrets under a key that never leaves it. It is given the wrapping key of one record and never
-the root key (see `envelope`). It blocks: it runs in a process of its own, under a deadline (see `processes`).
+A provider wraps short secrets under a key that never leaves it. It receives one record's wrapping key, never the root
+key (see `envelope`). Its calls block, so they run in a separate process with a deadline (see `processes`).
 """
 
 from __future__ import annotations
@@ -21,21 +21,25 @@ NAME_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?")
 NAME_RULE = "lower-case letters, digits and inner hyphens, at most 32 characters"
 
 CALL_TIMEOUT_S = 10.0
-"""How long one call of a provider may take before it is given up."""
+"""The timeout of one provider call."""
 
 SOCKET_TIMEOUT_S = 4.0
-"""How long a provider that is asked over a network may be silent before the attempt counts as failed."""
+"""The socket timeout for providers that are reached over a network."""
 
 C = TypeVar("C", bound=Credentials, contravariant=True)
 
 
 class Health(enum.Enum):
-    """How a provider did when it was last asked, as one node sees it.
+    """The result of this node's last call to a provider.
 
-    UNCHECKED: not asked yet. UNREACHABLE: no answer, or one that says "not now". TIMEOUT: not within the deadline.
-    REFUSED: it answered that these credentials may not. WRONG_KEY: it answered, and its answer does not open the wrap.
-    NOT_CONFIGURED: this node's node.yaml names no credentials for it. MISCONFIGURED: this node cannot ask it as it is
-    set up (a file, a library, a parameter). FAILED: anything else.
+    - UNCHECKED: not called yet.
+    - UNREACHABLE: no response, or a temporary error.
+    - TIMEOUT: no response within the deadline.
+    - REFUSED: the provider rejected the credentials.
+    - WRONG_KEY: the provider's key does not decrypt the wrap.
+    - NOT_CONFIGURED: this node's node.yaml has no credentials for the provider.
+    - MISCONFIGURED: a file, a library or a parameter on this node is missing or wrong.
+    - FAILED: any other error.
     """
 
     UNCHECKED = "unchecked"
@@ -50,11 +54,12 @@ class Health(enum.Enum):
 
 
 class ProviderError(Exception):
-    """A provider could not wrap or unwrap. Never fatal: what a provider says must not stop a node.
+    """A provider failed to wrap or unwrap. Never fatal: a provider's response must not stop a node.
 
-    health: what it means for the provider. message: what happened and what to do; of our own words and of names and
-    codes from standards, never of a foreign message, which might quote what it was given. spent: the digest of a
-    credential that was refused and must not be given again; empty when there is none.
+    health: the provider's resulting health.
+    message: what happened and what to do. It may include standard names and codes, but never a third-party message,
+        which might quote its input.
+    spent: the digest of a rejected credential that must not be sent again, or empty.
     """
 
     def __init__(self, health: Health, message: str, *, spent: str = "") -> None:
@@ -66,7 +71,7 @@ class ProviderError(Exception):
 
 
 class Binding(msgspec.Struct, frozen=True, kw_only=True):
-    """Whose wrap it is. A wrap that was moved to another cluster, provider or kind does not open."""
+    """The context that a wrap is bound to. A wrap moved to another cluster, provider or type does not decrypt."""
 
     cluster_id: str
     name: str
@@ -74,13 +79,13 @@ class Binding(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def aad(self) -> bytes:
-        """As associated data: unambiguous, since each part is framed by its length."""
+        """The binding as associated data. Each part is length-prefixed, so the encoding is unambiguous."""
         parts = (self.cluster_id.encode(), self.type.encode(), self.name.encode())
         return b"holdfast/seal/provider/1" + b"".join(len(part).to_bytes(2, "big") + part for part in parts)
 
     @property
     def context(self) -> dict[str, str]:
-        """As names and values, for providers that show it in their own audit log."""
+        """The binding as key-value pairs, for providers that record it in their audit log."""
         return {
             "holdfast-cluster-id": self.cluster_id,
             "holdfast-provider": self.name,
@@ -92,18 +97,20 @@ class Provider(Protocol):
     """One configured provider, for one call."""
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """`key` (32 bytes), readable only with this provider's help. Raises ProviderError."""
+        """Encrypt the 32-byte `key` so that only this provider can decrypt it. Raises ProviderError."""
         ...
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        """What `wrap` was given. Raises ProviderError; WRONG_KEY when `blob` does not open under this key and
-        binding, where the provider knows."""
+        """Decrypt the result of `wrap`.
+
+        Raises ProviderError, with WRONG_KEY if the provider can tell that `blob` does not match this key and binding.
+        """
         ...
 
 
 @dataclass(frozen=True)
 class Parameter:
-    """A parameter that is stored with the wrap, readable by all. check: raises ValueError saying what is wrong."""
+    """A non-secret parameter that is stored with the wrap. `check` raises ValueError for an invalid value."""
 
     name: str
     help: str
@@ -117,12 +124,12 @@ PARAMETER_CHARS_MAX = 512
 
 @dataclass(frozen=True)
 class ProviderType(Generic[C]):
-    """One kind of provider.
+    """A provider type.
 
-    name: what operators write.
-    credentials: the form of its entry in node.yaml.
-    open: makes one from its parameters, this node's credentials and what is spent of them (see ProviderError).
-    development: whether it keeps no secret from whoever has the node's files.
+    name: the type name that operators use.
+    credentials: the schema of its entry in node.yaml.
+    open: creates a provider from its parameters, this node's credentials and `ProviderError.spent`.
+    development: whether access to the node's files is enough to unseal.
     """
 
     name: str
@@ -133,13 +140,13 @@ class ProviderType(Generic[C]):
     development: bool = False
 
     def checked(self, given: Mapping[str, str]) -> dict[str, str]:
-        """The parameters with their defaults. Raises InvalidArgument naming the one at fault."""
+        """Validate the parameters and return them with defaults. Raise InvalidArgument naming the invalid one."""
         known = {parameter.name: parameter for parameter in self.parameters}
         for name in given:
             if name not in known:
                 takes = ", ".join(known) or "none"
                 raise InvalidArgument(f"{self.name} has no such parameter; it takes: {takes}", field="parameters")
-        found: dict[str, str] = {}
+        values: dict[str, str] = {}
         for name, parameter in known.items():
             value = given.get(name, "") or parameter.default
             if not value:
@@ -147,10 +154,10 @@ class ProviderType(Generic[C]):
                     raise InvalidArgument(f"{self.name} needs {name}=: {parameter.help}", field=name)
                 continue
             if len(value) > PARAMETER_CHARS_MAX or not value.isprintable():
-                raise InvalidArgument(f"{name} is at most {PARAMETER_CHARS_MAX} printable characters", field=name)
+                raise InvalidArgument(f"{name} must be at most {PARAMETER_CHARS_MAX} printable characters", field=name)
             try:
                 parameter.check(value)
             except ValueError as error:
                 raise InvalidArgument(f"{name}: {error}", field=name) from None
-            found[name] = value
-        return found
+            values[name] = value
+        return values

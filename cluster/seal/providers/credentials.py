@@ -1,7 +1,7 @@
-"""How a node proves itself to its providers: the entries of `seal.providers` in node.yaml, by kind.
+"""A node's credentials for its providers: the entries of `seal.providers` in node.yaml, by type.
 
-Credentials are each node's own and are never replicated. Files are read again at each use, so that a token or a PIN can
-be renewed under a running node.
+Credentials are local to each node and never replicated. Files are reread on each use, so a token or a PIN can be
+renewed without a restart.
 """
 
 from __future__ import annotations
@@ -23,8 +23,12 @@ class _Entry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class TransitCredentials(_Entry, frozen=True, kw_only=True, tag="transit"):
-    """token_file: holds the token, on its first line. ca_file: PEM; the system's authorities without it.
-    address: where the token may be sent, whatever the replicated parameter says."""
+    """Credentials for a transit provider.
+
+    token_file: holds the token on its first line.
+    ca_file: CA certificates in PEM; defaults to the system trust store.
+    address: overrides the replicated address, which pins where the token is sent.
+    """
 
     token_file: str
     ca_file: str = ""
@@ -32,15 +36,19 @@ class TransitCredentials(_Entry, frozen=True, kw_only=True, tag="transit"):
 
 
 class AwsKmsCredentials(_Entry, frozen=True, kw_only=True, tag="awskms"):
-    """AWS's own chain: environment, shared files, the machine's role. profile: of the shared files."""
+    """Credentials from the AWS chain (environment, shared files, instance role), optionally with a named profile."""
 
     profile: str = ""
 
 
 class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyvault"):
-    """An application of a tenant, whose secret is on the first line of secret_file; Azure's own chain (environment,
-    workload and managed identity, its command) without client_id. authority: where it logs in, if not at Microsoft's.
-    ca_file: PEM; the system's authorities without it."""
+    """Credentials for Azure Key Vault.
+
+    tenant_id, client_id, secret_file: an application, with its secret on the file's first line. Without `client_id`,
+        Azure's default chain is used (environment, workload and managed identity, Azure CLI).
+    authority: a login endpoint other than Microsoft's.
+    ca_file: CA certificates in PEM; defaults to the system trust store.
+    """
 
     tenant_id: str = ""
     client_id: str = ""
@@ -50,14 +58,13 @@ class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyv
 
 
 class GcpCkmsCredentials(_Entry, frozen=True, kw_only=True, tag="gcpckms"):
-    """credentials_file: the key file of a service account; Google's own chain (environment, its command, the machine's
-    account) without it."""
+    """Credentials for Cloud KMS: a service account key file, or else Application Default Credentials."""
 
     credentials_file: str = ""
 
 
 class Pkcs11Credentials(_Entry, frozen=True, kw_only=True, tag="pkcs11"):
-    """module: the vendor's PKCS#11 library. One of pin_file (first line) and pin_env (a variable's name)."""
+    """The vendor's PKCS#11 library, and the PIN from either a file's first line or an environment variable."""
 
     module: str
     pin_file: str = ""
@@ -65,7 +72,7 @@ class Pkcs11Credentials(_Entry, frozen=True, kw_only=True, tag="pkcs11"):
 
 
 class AgeCredentials(_Entry, frozen=True, kw_only=True, tag="age"):
-    """identity_file: as age-keygen writes it."""
+    """An identity file in the format of age-keygen."""
 
     identity_file: str
 
@@ -80,7 +87,7 @@ Credentials = (
 )
 
 KINDS = ("transit", "awskms", "azurekeyvault", "gcpckms", "pkcs11", "age")
-"""What `type` may be."""
+"""The valid values of `type`."""
 
 Entry = TypeVar("Entry", bound=_Entry)
 
@@ -88,38 +95,38 @@ _FILES = ("token_file", "ca_file", "module", "pin_file", "identity_file", "secre
 
 
 def with_paths_from(credentials: Entry, folder: Path) -> Entry:
-    """The entry with its relative paths starting at `folder`."""
-    given = {name: getattr(credentials, name, "") for name in _FILES}
-    return msgspec.structs.replace(credentials, **{n: str(folder / value) for n, value in given.items() if value})
+    """Return the entry with its relative paths resolved against `folder`."""
+    paths = {name: getattr(credentials, name, "") for name in _FILES}
+    return msgspec.structs.replace(credentials, **{n: str(folder / value) for n, value in paths.items() if value})
 
 
 def problems(credentials: Credentials) -> list[tuple[str, str]]:
-    """(field, problem) of what is wrong in an entry's form."""
+    """Return (field, problem) for each validation error in an entry."""
     required = ("token_file", "module", "identity_file")
-    found = [(name, "must not be empty") for name in required if getattr(credentials, name, None) == ""]
+    errors = [(name, "must not be empty") for name in required if getattr(credentials, name, None) == ""]
     if isinstance(credentials, Pkcs11Credentials) and bool(credentials.pin_file) == bool(credentials.pin_env):
-        found.append(("pin_file", "give either pin_file or pin_env"))
+        errors.append(("pin_file", "set exactly one of pin_file and pin_env"))
     if isinstance(credentials, AzureKeyVaultCredentials):
-        given = (credentials.tenant_id, credentials.client_id, credentials.secret_file)
-        if any(given) and not all(given):
-            found.append(("client_id", "tenant_id, client_id and secret_file go together"))
+        fields = (credentials.tenant_id, credentials.client_id, credentials.secret_file)
+        if any(fields) and not all(fields):
+            errors.append(("client_id", "tenant_id, client_id and secret_file must be set together"))
     for name in ("address", "authority"):
         if address := getattr(credentials, name, ""):
             try:
                 check_https(address)
             except ValueError as error:
-                found.append((name, str(error)))
-    return found
+                errors.append((name, str(error)))
+    return errors
 
 
 def read_private(name: str) -> str:
-    """The text of a file that holds a secret. Raises ValueError, without quoting it, when it cannot be used."""
+    """Read a file that holds a secret. Raise ValueError, without quoting the content, if it is unusable."""
     path = Path(name)
     try:
         mode = path.stat().st_mode
         if stat.S_IMODE(mode) & 0o007:
             raise ValueError(
-                f"{name} can be used by anyone on this machine (mode {stat.S_IMODE(mode):04o}): chmod 0600"
+                f"{name} is accessible to all users of this machine (mode {stat.S_IMODE(mode):04o}): chmod 0600"
             )
         with path.open(encoding="utf-8") as file:
             text = file.read(_FILE_BYTES_MAX + 1)
@@ -133,7 +140,7 @@ def read_private(name: str) -> str:
 
 
 def read_secret(*, file: str = "", variable: str = "") -> str:
-    """A secret of one line, from a file or else an environment variable. Raises ValueError."""
+    """Read a one-line secret from a file, or else from an environment variable. Raises ValueError."""
     if file:
         secret = read_private(file).partition("\n")[0].strip()
         source = file
@@ -141,5 +148,5 @@ def read_secret(*, file: str = "", variable: str = "") -> str:
         secret = os.environ.get(variable, "")
         source = f"the environment variable {variable}"
     if not secret:
-        raise ValueError(f"{source} holds nothing")
+        raise ValueError(f"{source} is empty")
     return secret

@@ -1,6 +1,6 @@
-"""`gcpckms`: a symmetric key of Google Cloud KMS, by its SDK.
+"""The `gcpckms` provider: a symmetric Google Cloud KMS key, through Google's SDK.
 
-The binding is the additional authenticated data, and the wrap says itself which version of the key it is of.
+The binding is the additional authenticated data. The ciphertext identifies its key version.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ _HEALTH = {
     "INVALID_ARGUMENT": Health.MISCONFIGURED,
 }
 _DO = {
-    Health.REFUSED: "refuses this node's credentials; see its role on the key (cloudkms.cryptoKeyVersions.useToEncrypt"
-    " and useToDecrypt)",
-    Health.MISCONFIGURED: "cannot use the key as asked; see project, region, key_ring and crypto_key",
-    Health.WRONG_KEY: "says that the wrap is not of this key and cluster",
-    Health.UNREACHABLE: "does not serve this now; see the network, the key's state and quotas",
+    Health.REFUSED: "rejected this node's credentials; check its role on the key"
+    " (cloudkms.cryptoKeyVersions.useToEncrypt and useToDecrypt)",
+    Health.MISCONFIGURED: "cannot use the key for this operation; check project, region, key_ring and crypto_key",
+    Health.WRONG_KEY: "reports that the wrapped key does not match this key and cluster",
+    Health.UNREACHABLE: "cannot serve the request now; check the network, the key's state and quotas",
 }
 
 
 class GcpCkmsProvider:
-    """One key. key: its whole name. endpoint: HOST:PORT, empty for Google's."""
+    """Wraps keys with one Cloud KMS key. `key` is its resource name; `endpoint` is HOST:PORT, or empty for Google's."""
 
     def __init__(self, *, key: str, endpoint: str, credentials_file: str) -> None:
         self._key = key
@@ -46,11 +46,9 @@ class GcpCkmsProvider:
         self._credentials_file = credentials_file
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         return bytes(self._ask("encrypt", binding, plaintext=key).ciphertext)
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         return bytes(self._ask("decrypt", binding, ciphertext=blob).plaintext)
 
     def _ask(self, operation: str, binding: Binding, **data: bytes) -> Any:
@@ -67,23 +65,24 @@ class GcpCkmsProvider:
         try:
             client = kms_v1.KeyManagementServiceClient(credentials=self._credentials(), client_options=options)
             with client:
-                # Without the SDK's retries, which would use up the time of the whole call.
+                # Disable the SDK's retries, which would use up the deadline of the whole call.
                 return getattr(client, operation)(request=request, retry=None, timeout=SOCKET_TIMEOUT_S)
         except exceptions.GoogleAPICallError as error:
             code = getattr(error.grpc_status_code, "name", "UNKNOWN")
             raise _error_of(code, unwraps=operation == "decrypt") from None
         except auth_exceptions.TransportError as error:
             raise ProviderError(
-                Health.UNREACHABLE, f"Google's logins cannot be reached ({describe_failure(error)}); see the network"
+                Health.UNREACHABLE,
+                f"Google's login service cannot be reached ({describe_failure(error)}); check the network",
             ) from None
         except auth_exceptions.GoogleAuthError as error:
             raise ProviderError(
                 Health.MISCONFIGURED,
-                f"this node has no usable Google credentials ({type(error).__name__}); see credentials_file",
+                f"this node has no usable Google credentials ({type(error).__name__}); check credentials_file",
             ) from None
 
     def _credentials(self) -> Any:
-        """What the node's entry says; None for what Google's own chain finds."""
+        """Return the configured service account's credentials, or None for Application Default Credentials."""
         if not self._credentials_file:
             return None
         import json
@@ -91,15 +90,17 @@ class GcpCkmsProvider:
         from google.oauth2 import service_account
 
         try:
-            found = json.loads(read_private(self._credentials_file))
-            return service_account.Credentials.from_service_account_info(found)  # type: ignore[no-untyped-call]
+            key_info = json.loads(read_private(self._credentials_file))
+            return service_account.Credentials.from_service_account_info(key_info)  # type: ignore[no-untyped-call]
         except ValueError as error:
-            why = str(error) if str(error).startswith(self._credentials_file) else "it is no service account's key file"
+            why = (
+                str(error) if str(error).startswith(self._credentials_file) else "not a valid service account key file"
+            )
             raise ProviderError(Health.MISCONFIGURED, f"{self._credentials_file}: {why}") from None
 
 
 def _error_of(code: str, *, unwraps: bool) -> ProviderError:
-    """The error that a status of gRPC stands for."""
+    """Map a gRPC status to a ProviderError."""
     health = _HEALTH.get(code, Health.UNREACHABLE)
     if unwraps and code == "INVALID_ARGUMENT":
         health = Health.WRONG_KEY
@@ -129,7 +130,7 @@ GCPCKMS = ProviderType(
         Parameter("region", "the location of the key ring, such as europe-west3", required=True, check=_check_part),
         Parameter("key_ring", "the key ring's name", required=True, check=_check_part),
         Parameter("crypto_key", "the key's name", required=True, check=_check_part),
-        Parameter("endpoint", "another endpoint, https://HOST[:PORT]", check=check_https),
+        Parameter("endpoint", "a custom Cloud KMS endpoint, https://HOST[:PORT]", check=check_https),
     ),
     credentials=GcpCkmsCredentials,
     open=_open,

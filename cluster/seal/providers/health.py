@@ -1,4 +1,4 @@
-"""How each provider did when this node last asked it: a table, pure."""
+"""The result of this node's last call to each provider. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from holdfast.cluster.seal.providers.records import ProviderList, ProviderRecord
 
 
 class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One provider as this node sees it.
+    """A provider's status on this node.
 
-    message: why it is not healthy; names files and addresses, so it is for operators. checked_s, succeeded_s: Unix time
-    in seconds of the last attempt and of the last that succeeded, None when there was none in this process's life.
-    duration_s: of the last attempt.
+    message: why the provider is unhealthy. It names files and addresses, so it is for operators only.
+    checked_s, succeeded_s: Unix time in seconds of the last attempt and the last success since startup, or None.
+    duration_s: the duration of the last attempt.
     """
 
     name: str
@@ -30,7 +30,7 @@ class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Seen(NamedTuple):
-    """began_s: when the last attempt that was reported began (monotonic)."""
+    """A table row. `began_s` is the monotonic start time of the last reported attempt."""
 
     record: ProviderRecord
     status: ProviderStatus
@@ -38,30 +38,32 @@ class _Seen(NamedTuple):
 
 
 class HealthTable:
-    """The status of every provider there is."""
+    """The status of every provider."""
 
     def __init__(self) -> None:
         self._statuses: dict[str, _Seen] = {}
 
     @property
     def statuses(self) -> tuple[ProviderStatus, ...]:
-        """In the order in which they are tried."""
+        """The statuses, in the order in which the providers are tried."""
         return tuple(seen.status for seen in self._statuses.values())
 
     def find(self, name: str) -> ProviderStatus | None:
-        """The status of one."""
+        """Return a provider's status, or None."""
         return self._statuses[name].status if name in self._statuses else None
 
     def keep(self, providers: ProviderList) -> None:
-        """Make the table that of these providers. What was replaced under its name begins anew."""
+        """Track exactly these providers. The status of a provider whose record was replaced is reset."""
         self._statuses = {record.name: self._seen(record) for record in providers.providers}
 
     def report(
         self, record: ProviderRecord, health: Health, message: str, *, began_s: float, now_s: float, duration_s: float
     ) -> bool:
-        """Take up the outcome of an attempt. Returns whether the health is another one than before. Dropped is what is
-        reported of a provider that was removed or replaced meanwhile, and of an attempt that began before the one that
-        was reported last: it says how things were."""
+        """Record the result of an attempt, and return whether the health changed.
+
+        Stale results are ignored: those of a removed or replaced provider, and those of an attempt that started before
+        the last reported one.
+        """
         seen = self._statuses.get(record.name)
         if seen is None or seen.record != record or began_s < seen.began_s:
             return False

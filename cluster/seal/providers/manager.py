@@ -1,6 +1,6 @@
-"""What a node does with its providers by itself: checks them while it is unsealed, tries them while it is sealed.
+"""Auto-unseal: tries the providers while the node is sealed, and checks their health while it is unsealed.
 
-A check opens the stored wrap, as an unsealing would: nothing less shows that a provider will serve when it is needed.
+A check decrypts the stored wrap as unsealing would, because nothing less proves that the provider will work.
 """
 
 from __future__ import annotations
@@ -23,14 +23,17 @@ from holdfast.cluster.seal.state import SealStatus
 from holdfast.proto.errors import FailedPrecondition, Fatal, NotFound, Unavailable
 
 CHECKS_AT_ONCE = 2
-"""Each is a process that starts; they must not starve the node."""
+"""Each check starts a process, so concurrency is limited to avoid starving the node."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 class ProviderManager:
-    """The driver. interval_s: between two checks of a provider, give or take a quarter. on_unsealed: called with the
-    name and the type of a provider that opened the node; must not block."""
+    """Runs auto-unseal and the periodic provider checks.
+
+    interval_s: the time between checks, with 25% jitter.
+    on_unsealed: called with the name and type of the provider that unsealed the node. Must not block.
+    """
 
     def __init__(
         self,
@@ -57,17 +60,17 @@ class ProviderManager:
 
     @property
     def statuses(self) -> Sequence[ProviderStatus]:
-        """Every provider as this node sees it, in the order in which they are tried."""
+        """The status of every provider on this node, in the order in which they are tried."""
         return self._table.statuses
 
     def start(self) -> None:
-        """Check from now on. Call once, when the seal was loaded."""
+        """Start the periodic checks. Call once, after the seal is loaded."""
         assert not self._undo, "started twice"
         self._undo = [self._consensus.subscribe(self._applied), self._seal.on_change(self._changed)]
         self._tasks.spawn(self._keep_checking(), name="seal providers")
 
     async def stop(self) -> None:
-        """Check no more. May be called again, and without `start`. Calls under way are ended."""
+        """Stop the checks and cancel running calls. Idempotent, and safe without `start`."""
         for undo in self._undo:
             undo()
         self._undo = []
@@ -81,14 +84,15 @@ class ProviderManager:
         await self._check(record)
         status = self._table.find(name)
         if status is None:
-            raise NotFound("the seal provider was removed meanwhile")
+            raise NotFound("the seal provider was removed during the test")
         return status
 
     async def unseal(self, wanted: Callable[[], bool]) -> None:
-        """Try the providers, one after the other, until one opens the node. wanted: whether it is still to be opened.
+        """Try the providers in order until one unseals the node or `wanted` returns False.
 
-        What a provider does wrong is shown in its status. Raises Fatal for damaged records, Unavailable when the node
-        is stopping."""
+        Provider errors are recorded in their status. Raises Fatal for damaged records, and Unavailable if the node is
+        stopping.
+        """
         for record in (await self._refresh()).providers:
             if not wanted():
                 return
@@ -101,7 +105,12 @@ class ProviderManager:
             except ProviderError as error:
                 self._report(record, error.health, error.message, began_s)
             except FailedPrecondition:
-                self._report(record, Health.WRONG_KEY, "the root key in its wrap does not open the keyring", began_s)
+                self._report(
+                    record,
+                    Health.WRONG_KEY,
+                    "the root key that the provider unwrapped does not decrypt the keyring",
+                    began_s,
+                )
             else:
                 self._report(record, Health.HEALTHY, "", began_s)
                 _log.warning("unsealed_by_provider", provider=record.name, type=record.type)
@@ -122,9 +131,9 @@ class ProviderManager:
                 return
             except Exception:  # noqa: BLE001 - whatever it is, the next check comes
                 _log.exception("seal_providers_not_checked")
-            share = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
+            jitter = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
             with suppress(TimeoutError):
-                async with asyncio.timeout(self._interval_s * (0.75 + share / 2)):
+                async with asyncio.timeout(self._interval_s * (0.75 + jitter / 2)):
                     await self._wake.wait()
 
     async def _refresh(self) -> ProviderList:
@@ -134,7 +143,7 @@ class ProviderManager:
         return providers
 
     async def _check_all(self, providers: ProviderList) -> None:
-        """Check every provider, until the node is sealed: then nothing that opens a wrap may come in any more."""
+        """Check every provider. Sealing cancels the checks, so that a sealed node receives no wrapping key."""
         self._checks = [asyncio.create_task(self._check_in_turn(record)) for record in providers.providers]
         try:
             if self._checks:
@@ -159,7 +168,7 @@ class ProviderManager:
         try:
             await self._wraps.check(record)
         except ProviderError as error:
-            if (await self._wraps.stored()).find(record.name) == record:  # else it was renewed or removed meanwhile
+            if (await self._wraps.stored()).find(record.name) == record:  # otherwise it was replaced or removed
                 self._report(record, error.health, error.message, began_s)
         else:
             self._report(record, Health.HEALTHY, "", began_s)
@@ -168,13 +177,13 @@ class ProviderManager:
         now_s, duration_s = self._runtime.wall_clock(), self._runtime.monotonic() - began_s
         if not self._table.report(record, health, message, began_s=began_s, now_s=now_s, duration_s=duration_s):
             return
-        tell = _log.info if health is Health.HEALTHY else _log.warning
-        tell("seal_provider_health", provider=record.name, type=record.type, health=health.value, message=message)
+        log = _log.info if health is Health.HEALTHY else _log.warning
+        log("seal_provider_health", provider=record.name, type=record.type, health=health.value, message=message)
 
     def _applied(self, _index: int, keys: Sequence[bytes]) -> None:
         if PROVIDERS_KEY in keys:
             self._wake.set()
-            self._cancel_checks()  # they are of those before, and one that hangs would keep the new ones from sight
+            self._cancel_checks()  # they check the old providers, and a hung check would delay the new ones
 
     def _changed(self, status: SealStatus) -> None:
         if not status.sealed:

@@ -1,8 +1,8 @@
-"""`pkcs11`: an AES key in a hardware security module, by python-pkcs11.
+"""The `pkcs11` provider: an AES key in an HSM, through python-pkcs11.
 
     sealed = IV (12 bytes, random) CKM_AES_GCM(key, data, binding) with its tag of 16 bytes
 
-CKM_AES_GCM is the mechanism that SoftHSM 2.6 and today's modules share, that authenticates, and that takes the binding.
+CKM_AES_GCM is supported by SoftHSM 2.6 and current HSMs, is authenticated, and accepts the binding as associated data.
 `pkcs11_token.py` finds the token and logs in.
 """
 
@@ -20,23 +20,21 @@ _IV_BYTES = 12
 _TAG_BITS = 128
 
 _VAGUE = frozenset({"GeneralError", "FunctionFailed"})
-"""What some modules, SoftHSM among them, say of a wrap that is not theirs, and all of them when they are broken."""
+"""Errors that any HSM returns when it is broken, and that some, including SoftHSM, return for a foreign ciphertext."""
 
 
 class Pkcs11Provider(Pkcs11Token):
-    """One key of one token. spent: the digest of a PIN that was refused."""
+    """Wraps keys with one key of one token. `spent` is the digest of a rejected PIN."""
 
     def __init__(self, *, token: str, key: str, credentials: Pkcs11Credentials, spent: str) -> None:
         super().__init__(token=token, credentials=credentials, spent=spent)
         self._key = key
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         iv = os.urandom(_IV_BYTES)
         return iv + self._crypt("wrap", key, iv, binding)
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        """See Provider."""
         return self._crypt("unwrap", blob[_IV_BYTES:], blob[:_IV_BYTES], binding)
 
     def _crypt(self, operation: str, data: bytes, iv: bytes, binding: Binding) -> bytes:
@@ -44,8 +42,8 @@ class Pkcs11Provider(Pkcs11Token):
         with self.session(library) as session:
             key = self._find_key(library, session)
             function = "encrypt" if operation == "wrap" else "decrypt"
-            if not hasattr(key, function):  # python-pkcs11 gives a key the methods that it may be used for
-                message = f"the key may not {function}: give it CKA_ENCRYPT and CKA_DECRYPT, or name another one"
+            if not hasattr(key, function):  # python-pkcs11 gives a key only the methods that it permits
+                message = f"the key may not {function}: set CKA_ENCRYPT and CKA_DECRYPT on it, or use another key"
                 raise ProviderError(Health.MISCONFIGURED, message)
             gcm = {
                 "mechanism": library.Mechanism.AES_GCM,
@@ -55,7 +53,7 @@ class Pkcs11Provider(Pkcs11Token):
                 return bytes(getattr(key, function)(data, **gcm))
             except library.PKCS11Error as error:
                 if operation == "unwrap" and type(error).__name__ in _VAGUE and _works(key, gcm):
-                    message = f"the key in the token does not open the wrap ({type(error).__name__})"
+                    message = f"the key in the token does not decrypt the wrapped key ({type(error).__name__})"
                     raise ProviderError(Health.WRONG_KEY, message) from None
                 raise error_of(error, operation) from None
 
@@ -65,16 +63,16 @@ class Pkcs11Provider(Pkcs11Token):
                 object_class=library.ObjectClass.SECRET_KEY, key_type=library.KeyType.AES, label=self._key
             )
         except library.NoSuchKey:
-            message = "the token holds no AES key of that label; restore it there"
+            message = "the token holds no AES key with that label; restore the key to the token"
             raise ProviderError(Health.WRONG_KEY, message) from None
         except library.MultipleObjectsReturned:
-            raise ProviderError(Health.MISCONFIGURED, "the token holds several AES keys of that label") from None
+            raise ProviderError(Health.MISCONFIGURED, "the token holds several AES keys with that label") from None
         except library.PKCS11Error as error:
             raise error_of(error, "find the key") from None
 
 
 def _works(key: Any, gcm: Mapping[str, Any]) -> bool:
-    """Whether a key opens what it has just wrapped itself."""
+    """Return whether a key can decrypt its own ciphertext."""
     probe = bytes(_IV_BYTES)
     try:
         return bytes(key.decrypt(key.encrypt(probe, **gcm), **gcm)) == probe

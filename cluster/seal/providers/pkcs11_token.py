@@ -1,9 +1,8 @@
-"""A token that speaks PKCS#11: finding it, and logging in with care.
+"""Finding a PKCS#11 token and logging in without locking it.
 
-Tokens lock themselves after a few wrong PINs. So a node gives one that was refused no second time, not after a restart
-either (`RefusedCredentials`), and no node gives any when the token says that one try is left: that one is for people.
-
-Nothing but names of PKCS#11 return codes is taken from the library into a message.
+Tokens lock after a few wrong PINs. A node therefore never resends a rejected PIN, even after a restart
+(`RefusedCredentials`), and sends no PIN if the token reports one remaining attempt, which is left for an operator.
+Error messages include only the names of PKCS#11 return codes from the library.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ _KEY = frozenset({
 
 
 class Pkcs11Token:
-    """One token. spent: the digest of a PIN that was refused."""
+    """One PKCS#11 token. `spent` is the digest of a rejected PIN."""
 
     def __init__(self, *, token: str, credentials: Pkcs11Credentials, spent: str) -> None:
         self._token = token
@@ -34,14 +33,14 @@ class Pkcs11Token:
         self._spent = spent
 
     def session(self, library: Any, *, writes: bool = False) -> Any:
-        """A session that is logged in; closes as a context manager. Raises ProviderError."""
+        """Return a logged-in session, which is a context manager. Raises ProviderError."""
         pin = self._pin()
         token = self._find_token(library)
         if library.TokenFlag.USER_PIN_FINAL_TRY in token.flags:
             raise ProviderError(
                 Health.REFUSED,
-                "the token locks itself at the next wrong PIN, so nodes give it none: see that each node has the right"
-                " one, then log in with it once by the token's own tools",
+                "the token locks at the next wrong PIN, so nodes do not log in: check that each node has the"
+                " correct PIN, then log in once with the token's own tools",
             )
         try:
             return token.open(user_pin=pin, rw=writes)
@@ -58,12 +57,15 @@ class Pkcs11Token:
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error), spent=self._spent) from None
         if self._spent and self._digest(pin) == self._spent:
-            message = "the token refused this PIN, and it is not given again, lest the token lock itself; correct it"
+            message = (
+                "the token refused this PIN earlier, so it is not sent again, to avoid locking the token; correct"
+                " the PIN"
+            )
             raise ProviderError(Health.REFUSED, message, spent=self._spent)
         return pin
 
     def _digest(self, pin: str) -> str:
-        """What a refused PIN is known by. It is kept on the node's disk, so guessing what it stands for is slow."""
+        """Return the digest that identifies a rejected PIN. It is stored on disk, so a slow hash is used."""
         salt = f"holdfast/pkcs11/{self._token}".encode()
         return hashlib.scrypt(pin.encode(), salt=salt, n=2**14, r=8, p=1, dklen=32).hex()
 
@@ -71,20 +73,20 @@ class Pkcs11Token:
         try:
             return library.lib(self._credentials.module).get_token(token_label=self._token)
         except library.NoSuchToken:
-            message = "no token of that label is present; see that the module is plugged in"
+            message = "no token with that label is present; check that the HSM is connected"
             raise ProviderError(Health.UNREACHABLE, message) from None
         except library.MultipleTokensReturned:
-            message = "several tokens have that label; give them different ones"
+            message = "several tokens have that label; give them distinct labels"
             raise ProviderError(Health.MISCONFIGURED, message) from None
         except library.PKCS11Error as error:
             if type(error) is library.PKCS11Error:  # raised by python-pkcs11 itself, for a library that does not load
-                message = "the module cannot be loaded as a PKCS#11 library; see `module` in node.yaml"
+                message = "the module cannot be loaded as a PKCS#11 library; check `module` in node.yaml"
                 raise ProviderError(Health.MISCONFIGURED, message) from None
             raise error_of(error, "find the token") from None
 
 
 def load_library() -> Any:
-    """python-pkcs11. Raises ProviderError where it is missing."""
+    """Import python-pkcs11. Raise ProviderError if it is not installed."""
     try:
         import pkcs11
     except ImportError:
@@ -94,12 +96,12 @@ def load_library() -> Any:
 
 
 def error_of(error: Exception, doing: str) -> ProviderError:
-    """What a return code of the library means."""
+    """Map a PKCS#11 return code to a ProviderError."""
     name = type(error).__name__
     if name in _REFUSED or name in _PIN:
         return ProviderError(Health.REFUSED, f"the token refused to {doing} ({name})")
     if name in _CIPHERTEXT and doing == "unwrap":
-        return ProviderError(Health.WRONG_KEY, f"the key in the token does not open the wrap ({name})")
+        return ProviderError(Health.WRONG_KEY, f"the key in the token does not decrypt the wrapped key ({name})")
     if name in _KEY:
         return ProviderError(Health.MISCONFIGURED, f"the token cannot use CKM_AES_GCM with this key ({name})")
-    return ProviderError(Health.UNREACHABLE, f"the token did not {doing} ({name})")
+    return ProviderError(Health.UNREACHABLE, f"the token failed to {doing} ({name})")

@@ -1,10 +1,11 @@
-"""Calls of providers, each in a process of its own that lives as long as the call.
+"""Runs each provider call in its own short-lived process.
 
-In the node's process a provider's library (a vendor's PKCS#11 module, boto3, pyrage) would sit beside the keys. A crash
-of it would seal every node in the same minute; a hang could not be ended; loading it would hold up the loop; and what
-it leaves in buffers of its own, which no sealing reaches, opens the stored wrap. A process is killed at the deadline,
-when the node seals itself and when it stops, takes its memory along, and starts from nothing, so that a module that was
-unplugged and came back is found again. The price is the start of a process for each call, once a minute.
+Inside the node's process, a provider's library (a vendor's PKCS#11 module, boto3, pyrage) would share memory with the
+keys. A crash in it would seal every node within a minute, a hang could not be interrupted, loading it would block the
+event loop, and its buffers, which sealing cannot wipe, would hold the key to the stored wrap.
+
+A process is killed at the deadline, on sealing and on shutdown, and its memory is released with it. Each process starts
+fresh, so it finds an HSM that was reconnected. The cost is one process start per call, about once a minute.
 """
 
 from __future__ import annotations
@@ -32,8 +33,10 @@ _answers = msgspec.msgpack.Decoder(Answer)
 
 
 class ProviderProcesses:
-    """See ProviderCalls. One call of a provider at a time: tokens have few sessions. memory: a file that keeps what is
-    spent of the credentials (see ProviderError) over a restart."""
+    """Implements ProviderCalls, with one call per provider at a time because tokens allow few sessions.
+
+    memory: a file that persists the digests of rejected credentials across restarts.
+    """
 
     def __init__(self, *, timeout_s: float = CALL_TIMEOUT_S, worker: str = WORKER, memory: Path | None = None) -> None:
         self._timeout_s = timeout_s
@@ -42,7 +45,6 @@ class ProviderProcesses:
         self._spent = RefusedCredentials(memory)
 
     async def run(self, order: Order) -> bytes:
-        """See ProviderCalls."""
         name = order.name
         try:
             async with asyncio.timeout(self._timeout_s), self._turns.setdefault(name, asyncio.Lock()):
@@ -50,25 +52,29 @@ class ProviderProcesses:
                 answer, code = await self._process(order)
         except TimeoutError:
             raise ProviderError(
-                Health.TIMEOUT, f"it did not answer within {self._timeout_s:g} s; see that it is up and can be reached"
+                Health.TIMEOUT,
+                f"the provider did not respond within {self._timeout_s:g} s; check that it is running and reachable",
             ) from None
         except OSError as error:
-            raise ProviderError(Health.FAILED, f"no process could be started to ask it ({error.strerror})") from None
+            raise ProviderError(
+                Health.FAILED, f"the provider's worker process could not be started ({error.strerror})"
+            ) from None
         if code != 0:
-            raise ProviderError(Health.FAILED, f"the process that asked it ended with code {code}; see its library")
+            raise ProviderError(
+                Health.FAILED, f"the provider's worker process exited with code {code}; check the provider's library"
+            )
         if answer is None:
-            raise ProviderError(Health.FAILED, "the process that asked it answered with something else")
+            raise ProviderError(Health.FAILED, "the provider's worker process sent an invalid response")
         self._spent.remember(name, answer.spent)
         return answer.result()
 
     def keep(self, names: Collection[str]) -> None:
-        """See ProviderCalls."""
         for name in [name for name in self._turns if name not in names]:
             self._turns.pop(name)
         self._spent.keep(names)
 
     async def _process(self, order: Order) -> tuple[Answer | None, int]:
-        """Run the worker over an order; its answer, None for anything else, and its exit code."""
+        """Run the worker on a request. Return its response (None if malformed) and its exit code."""
         ours, theirs = os.pipe()
         try:
             try:
@@ -82,7 +88,7 @@ class ProviderProcesses:
                 with contextlib.suppress(ConnectionError), _wiped() as message:
                     _orders.encode_into(order, message)
                     process.stdin.write(message)
-                    await process.stdin.drain()  # where it ended without listening, its exit code says why
+                    await process.stdin.drain()  # if it exited without reading, its exit code says why
                 process.stdin.close()
                 with _wiped() as message:
                     received = await _read_all(ours, message)
@@ -99,18 +105,20 @@ class ProviderProcesses:
 
 
 async def kill(process: asyncio.subprocess.Process) -> None:
-    """End a process that may not listen any more."""
+    """Kill a process that may be unresponsive."""
     with contextlib.suppress(ProcessLookupError):
         process.kill()
-    with contextlib.suppress(TimeoutError):  # one that is stuck in the kernel is not waited for
+    with contextlib.suppress(TimeoutError):  # do not wait for a process that is stuck in the kernel
         async with asyncio.timeout(KILL_WAIT_S):
             await process.wait()
 
 
 @contextlib.contextmanager
 def _wiped() -> Iterator[bytearray]:
-    """A buffer for a message with a key in it. It is overwritten at the end: memory that is merely freed may be part of
-    something else by the time the node is sealed, and then nothing overwrites it."""
+    """Yield a buffer for a message that contains a key, and zero it afterwards.
+
+    Memory that is only freed may belong to another object by the time the node is sealed, and is then never wiped.
+    """
     message = bytearray(ANSWER_BYTES_MAX)
     try:
         yield message
@@ -119,8 +127,10 @@ def _wiped() -> Iterator[bytearray]:
 
 
 async def _read_all(source: int, into: bytearray) -> int:
-    """What comes through a pipe until its end, and how much it is. Raises ProviderError when it is more than `into`
-    takes. Not through the loop's streams: their buffer lives as long as the loop."""
+    """Read a pipe to its end into a buffer, and return the byte count. Raise ProviderError if the buffer fills.
+
+    The event loop's streams are avoided because their buffer lives as long as the loop.
+    """
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[None] = loop.create_future()
     received = 0
@@ -140,5 +150,5 @@ async def _read_all(source: int, into: bytearray) -> int:
     finally:
         loop.remove_reader(source)
     if received == len(into):
-        raise ProviderError(Health.FAILED, "the process that asked it answered with too much")
+        raise ProviderError(Health.FAILED, "the provider's worker process sent a response that is too large")
     return received

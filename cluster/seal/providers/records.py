@@ -1,9 +1,9 @@
-"""The record of all providers, in the clear under `cluster_key("seal/providers")`, since a sealed node must read it.
+"""The record of all providers, stored unencrypted under `cluster_key("seal/providers")` for sealed nodes to read.
 
     record = format (1 byte, 1) msgpack of ProviderList
 
-One record for all of them: each change of the set conflicts with every other one and with a replacement of the root
-key, which renews every wrap in it in one batch.
+All providers share one record, so every change conflicts with concurrent changes and with a root key rotation, which
+renews all wraps in one batch.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from holdfast.storage.decoding import decode_after_format, encode_after_format
 from holdfast.storage.keys import cluster_key
 
 PROVIDERS_KEY = cluster_key("seal/providers")
-"""Where the ProviderList is."""
+"""The storage key of the ProviderList."""
 
 PROVIDERS_MAX = 16
 PRIORITY_MAX = 1000
 
 
 class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One provider. Nothing in it is secret.
+    """One provider's record. It contains no secret.
 
     priority: 1 to PRIORITY_MAX; the lowest is tried first.
-    parameters: where it is and which key it uses.
-    wrap: see `envelope`.
-    enrolled_ms: Unix time in milliseconds, by the clock of the node `enrolled_by`.
+    parameters: the provider's address and key.
+    wrap: the encrypted root key (see `envelope`).
+    enrolled_ms: Unix time in milliseconds, on the clock of the node `enrolled_by`.
     """
 
     name: str
@@ -40,7 +40,7 @@ class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     enrolled_by: str
 
     def binding(self, cluster_id: str) -> Binding:
-        """What the wrap is bound to, in this cluster."""
+        """Return the wrap's binding in this cluster."""
         return Binding(cluster_id=cluster_id, name=self.name, type=self.type)
 
 
@@ -50,27 +50,27 @@ class ProviderList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     providers: tuple[ProviderRecord, ...] = ()
 
     def find(self, name: str) -> ProviderRecord | None:
-        """The provider of this name."""
+        """Return the provider with this name, or None."""
         return next((provider for provider in self.providers if provider.name == name), None)
 
     def with_added(self, record: ProviderRecord) -> ProviderList:
-        """A list with one more."""
+        """Return a copy with the provider added."""
         assert self.find(record.name) is None
         return ProviderList(tuple(sorted((*self.providers, record), key=lambda each: (each.priority, each.name))))
 
     def without(self, name: str) -> ProviderList:
-        """A list with one less."""
+        """Return a copy without the provider."""
         return ProviderList(tuple(provider for provider in self.providers if provider.name != name))
 
 
 def encode(providers: ProviderList) -> bytes:
-    """The record's stored form."""
+    """Encode the record."""
     assert _well_formed(providers)
     return encode_after_format(providers)
 
 
 def decode(value: bytes) -> ProviderList:
-    """The record in `value`. Raises Corruption when it is not one that this version can read."""
+    """Decode the record. Raise Corruption if this version cannot read it."""
     providers = decode_after_format(value, ProviderList, "the record of the unseal providers")
     if not _well_formed(providers):
         raise Corruption("the record of the unseal providers is damaged: restore it from a peer or a snapshot")

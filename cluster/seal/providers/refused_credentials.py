@@ -1,4 +1,4 @@
-"""Credentials that were refused, by their digests: given again and again, a wrong PIN locks a token for good."""
+"""Digests of rejected credentials. Retrying a wrong PIN would lock a token permanently."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class RefusedCredentials:
-    """By the names of what refused them. memory: a file that keeps them over a restart."""
+    """The digest of each provider's rejected credential. `memory` is a file that persists them across restarts."""
 
     def __init__(self, memory: Path | None = None) -> None:
         self._memory = memory
         self._spent = {} if memory is None else _remembered(memory)
 
     def of(self, name: str) -> str:
-        """The digest of what was refused; empty for nothing."""
+        """Return the digest of the credential that a provider rejected, or an empty string."""
         return self._spent.get(name, "")
 
     def remember(self, name: str, digest: str) -> None:
-        """Keep that; an empty one forgets it."""
+        """Store a provider's digest. An empty digest deletes the entry."""
         self._change({**self._spent, name: digest})
 
     def keep(self, names: Collection[str]) -> None:
-        """Forget those of all other names."""
+        """Delete the entries of all other providers."""
         self._change({name: digest for name, digest in self._spent.items() if name in names})
 
     def _change(self, spent: dict[str, str]) -> None:
@@ -42,12 +42,12 @@ class RefusedCredentials:
             try:
                 partial.write_bytes(msgspec.json.encode(spent))
                 partial.replace(self._memory)
-            except OSError as error:  # it is remembered for as long as the node runs
+            except OSError as error:  # the digest stays in memory until the node stops
                 _log.warning("refused_credentials_not_kept", problem=error.strerror)
 
 
 def _remembered(memory: Path) -> dict[str, str]:
     try:
         return msgspec.json.decode(memory.read_bytes(), type=dict[str, str])
-    except (OSError, *MALFORMED):  # the first start, or a crash in the middle: then it is tried once more
+    except (OSError, *MALFORMED):  # first start, or a crash during the write: the credential is tried once more
         return {}

@@ -1,6 +1,6 @@
-"""What a node has a provider do, and what came of it, as it travels to the provider's process and back.
+"""The messages between a node and a provider's worker process.
 
-order  = msgpack of Order on standard input      answer = msgpack of Answer on standard output
+The worker reads one msgpack request from standard input and writes one msgpack response to standard output.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from holdfast.storage.redacted import Redacted
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One call of one provider. spent: see ProviderError. seconds: after which nobody waits for the answer."""
+    """A request for one provider call. `spent` is as in ProviderError, and `seconds` is the timeout."""
 
     name: str
     type: str
@@ -33,7 +33,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class Answer(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """data: what was asked for; None when it failed, and the rest is the ProviderError."""
+    """The worker's response. On failure `data` is None, and the other fields describe the ProviderError."""
 
     data: bytes | None = None
     health: Health = Health.UNCHECKED
@@ -41,19 +41,19 @@ class Answer(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
     spent: str = ""
 
     def result(self) -> bytes:
-        """The data. Raises the ProviderError."""
+        """Return the data, or raise the ProviderError."""
         if self.data is None:
             raise ProviderError(self.health, self.message, spent=self.spent)
         return self.data
 
 
 class ProviderCalls(Protocol):
-    """Carries out orders: `ProviderProcesses`, and what tests put in its place."""
+    """Executes provider calls. Implemented by `ProviderProcesses` and by test doubles."""
 
     async def run(self, order: Order) -> bytes:
-        """What the provider made of the data. Ends within a deadline. Raises ProviderError."""
+        """Return the wrapped or unwrapped data, within a deadline. Raises ProviderError."""
         ...
 
     def keep(self, names: Collection[str]) -> None:
-        """Let go of what is remembered of all other providers."""
+        """Discard the state of all other providers."""
         ...

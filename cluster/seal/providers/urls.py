@@ -1,4 +1,4 @@
-"""The addresses of providers."""
+"""Validation of provider addresses."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from urllib.parse import SplitResult, urlsplit
 
 
 def check_https(text: str) -> None:
-    """Raises ValueError unless `text` is https://HOST[:PORT] and nothing more."""
+    """Raise ValueError unless `text` is exactly https://HOST[:PORT]."""
     _split(text, ("https",))
 
 
 def check_endpoint(text: str) -> None:
-    """As `check_https`; plain http is allowed to a loopback address, where nothing listens in between."""
+    """Validate like `check_https`, but also allow plain HTTP to a loopback address."""
     parts = _split(text, ("https", "http"))
     if parts.scheme == "http" and not _loopback(parts.hostname or ""):
         raise ValueError("must be https:// (plain http:// only to a loopback address)")

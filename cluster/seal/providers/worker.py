@@ -1,7 +1,7 @@
-"""The process that calls a provider: one order on standard input, one answer on standard output, and the end.
+"""The worker process for a provider call: it reads one request, writes one response and exits.
 
-Whatever is read to prove a node to a provider (tokens, PINs, identities) and every foreign library lives here, and not
-in the process that holds the cluster's keys. See `processes` for why.
+Provider credentials (tokens, PINs, identities) and third-party libraries are loaded only here, never in the process
+that holds the cluster's keys. `processes` explains why.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _SPARE_S = 2
 
 
 def carry_out(order: Order) -> Answer:
-    """Call the provider. Raises nothing: a provider's library may raise anything."""
+    """Call the provider, and convert any exception into an error response."""
     try:
         provider = TYPES[order.type].open(order.parameters, order.credentials, order.spent)
         call = provider.wrap if order.operation == "wrap" else provider.unwrap
@@ -30,19 +30,19 @@ def carry_out(order: Order) -> Answer:
     except ProviderError as error:
         return Answer(health=error.health, message=error.message, spent=error.spent)
     except Exception as error:  # noqa: BLE001 - see above; its text might quote what it was given
-        message = f"it failed in a way that is not foreseen ({type(error).__name__})"
+        message = f"the provider failed unexpectedly ({type(error).__name__})"
         return Answer(health=Health.FAILED, message=message)
 
 
 def main() -> None:
-    """Read, carry out, answer, and end in time."""
+    """Read a request, execute it, write the response and exit."""
     guard_memory()
     order = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Order)
-    signal.alarm(math.ceil(order.seconds) + _SPARE_S)  # should the node be gone, and nobody left to end this process
+    signal.alarm(math.ceil(order.seconds) + _SPARE_S)  # exit even if the node died and cannot kill this process
     out = own_output()
     out.write(msgspec.msgpack.encode(carry_out(order)))
     out.close()
-    os._exit(0)  # a library that crashes while it is unloaded has answered
+    os._exit(0)  # skip unloading libraries, which may crash after the response is sent
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""The wraps of the root key by providers: adding and removing one, opening one, renewing all.
+"""The providers' wraps of the root key: adding, removing, unwrapping and renewing them.
 
-What is stored is changed on the leader; what is asked of a provider is asked with the credentials of the node that runs
-this. All methods are called from the event-loop thread.
+Stored records are changed on the leader. Providers are called with the local node's credentials. All methods are called
+from the event loop thread.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ from holdfast.storage.redacted import Redacted
 
 
 class Spec(msgspec.Struct, frozen=True, kw_only=True):
-    """A provider that is to be added."""
+    """The definition of a provider to add."""
 
     name: str
     type: str
@@ -58,14 +58,14 @@ class Spec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Renewal(Redacted, frozen=True):
-    """What belongs into the batch that replaces the root key."""
+    """The writes and preconditions to include in the batch that replaces the root key."""
 
     puts: tuple[Put, ...]
     preconditions: tuple[Precondition, ...]
 
 
 class ProviderWraps:
-    """See the module. credentials: this node's entry for a provider's name, None when there is none."""
+    """Manages the providers' wraps. `credentials` returns this node's entry for a provider name, or None."""
 
     def __init__(
         self,
@@ -85,22 +85,23 @@ class ProviderWraps:
         self._calls = calls or ProviderProcesses()
 
     async def stored(self) -> ProviderList:
-        """The providers of the local state, in the order in which they are tried. Raises Corruption."""
+        """Return the providers in the local state, in the order in which they are tried. Raises Corruption."""
         return (await self._read())[0]
 
     async def add(self, spec: Spec, *, timeout_s: float) -> ProviderRecord:
-        """Have a provider wrap the root key, see it unwrap again, and store the wrap. On the leader, unsealed.
+        """Wrap the root key with a provider, verify that it unwraps, and store the wrap. Needs an unsealed leader.
 
-        Raises InvalidArgument; AlreadyExists; FailedPrecondition when the provider did not pass (details["health"]),
-        or there are PROVIDERS_MAX; Conflict when keys or providers changed meanwhile; Sealed; and as `propose`."""
+        Raises InvalidArgument; AlreadyExists; FailedPrecondition if the provider fails (details["health"]) or
+        PROVIDERS_MAX is reached; Conflict if keys or providers changed concurrently; Sealed; or an error of `propose`.
+        """
         parameters = _checked(spec)
         providers, revision = await self._read()
         if providers.find(spec.name) is not None:
-            raise AlreadyExists(f"there is a provider {spec.name}: remove it first, or choose another name")
+            raise AlreadyExists(f"a provider named {spec.name} already exists: remove it first, or choose another name")
         if len(providers.providers) >= PROVIDERS_MAX:
-            raise FailedPrecondition(f"there are {PROVIDERS_MAX} providers, the most allowed: remove one first")
+            raise FailedPrecondition(f"the maximum of {PROVIDERS_MAX} providers is reached: remove one first")
         binding = Binding(cluster_id=self._cluster_id, name=spec.name, type=spec.type)
-        _ = self._seal.barrier  # raises Sealed before anybody is asked for anything
+        _ = self._seal.barrier  # raises Sealed before the provider is called
         try:
             wrapping_key, sealed_key = await self._sealed_key(parameters, binding)
         except ProviderError as error:
@@ -125,8 +126,10 @@ class ProviderWraps:
         return record
 
     async def remove(self, name: str, *, timeout_s: float) -> None:
-        """Forget a provider's wrap. On the leader. Raises InvalidArgument for the Shamir seal; NotFound; Conflict; and
-        what `propose` raises."""
+        """Delete a provider's wrap. Leader only.
+
+        Raises InvalidArgument for the Shamir seal, NotFound, Conflict, or an error of `propose`.
+        """
         if name == SEAL_TYPE:
             raise _shamir_stays()
         providers, revision = await self._read()
@@ -135,31 +138,32 @@ class ProviderWraps:
         await self._store(providers.without(name), (Precondition(PROVIDERS_KEY, revision),), timeout_s=timeout_s)
 
     async def recover(self, record: ProviderRecord) -> bytes:
-        """The root key in a provider's wrap, as the provider opens it; not yet proved to be the cluster's.
-
-        Raises ProviderError."""
+        """Return the root key in a provider's wrap, not yet verified against the keyring. Raises ProviderError."""
         wrapping_key, binding = await self._wrapping_key(record)
         return envelope.unseal(record.wrap, wrapping_key, binding)
 
     async def check(self, record: ProviderRecord) -> None:
-        """See that a provider opens its wrap, and that the root key in it opens the cluster's keyring.
+        """Verify that a provider decrypts its wrap and that the root key in it decrypts the keyring.
 
-        Raises ProviderError; Sealed when the node was sealed meanwhile, which must not see the root key any more;
-        Corruption when the keyring is gone."""
+        Raises ProviderError; Sealed if the node was sealed meanwhile and must not see the root key; or Corruption if
+        the keyring is missing.
+        """
         wrapping_key, binding = await self._wrapping_key(record)
         keyring = await self._keyring()
         _ = self._seal.barrier
         if not _opens(envelope.unseal(record.wrap, wrapping_key, binding), keyring):
             raise ProviderError(
-                Health.WRONG_KEY, "the wrap holds another root key than this cluster's: remove it and add it again"
+                Health.WRONG_KEY,
+                "the provider's record holds a root key that is not this cluster's: remove the provider and"
+                " add it again",
             )
 
     async def renewed(self, root_key: bytes) -> Renewal:
-        """Every wrap anew, around a root key that is about to replace the cluster's: for the batch that replaces it. On
-        the leader. Every provider is asked for a new wrapping key, so that who knew the old root key learns nothing.
+        """Wrap a new root key with every provider, for the batch that rotates the root key. Leader only.
 
-        Raises FailedPrecondition naming a provider that does not answer: its wrap would be worthless; remove it
-        first."""
+        Each provider gets a new wrapping key, so knowing the old root key reveals nothing. Raise FailedPrecondition
+        naming a provider that fails: its wrap would become useless, so it must be removed first.
+        """
         providers, revision = await self._read()
         checks = (Precondition(PROVIDERS_KEY, revision),)
         if not providers.providers:
@@ -176,7 +180,7 @@ class ProviderWraps:
         return Renewal((Put(PROVIDERS_KEY, records.encode(ProviderList(tuple(renewed)))),), checks)
 
     def keep(self, providers: ProviderList) -> None:
-        """Let go of what is remembered of providers that are no more."""
+        """Discard the state of providers that were removed."""
         self._calls.keep([record.name for record in providers.providers])
 
     @property
@@ -190,7 +194,7 @@ class ProviderWraps:
     async def _keyring(self) -> Record:
         record = await self._consensus.get(KEYRING_KEY)
         if record is None:
-            raise Corruption("the keyring has vanished from this node's state: restore it from its peers")
+            raise Corruption("the keyring is missing from this node's state: restore the node from its peers")
         return record
 
     async def _store(
@@ -198,17 +202,21 @@ class ProviderWraps:
     ) -> None:
         batch = Batch(puts=(Put(PROVIDERS_KEY, records.encode(providers)),), preconditions=preconditions)
         if isinstance(await self._consensus.propose(batch, timeout_s=timeout_s), Conflicted):
-            raise Conflict("the cluster's keys or providers were changed at the same time: look, and try again")
+            raise Conflict(
+                "the cluster's keys or providers were changed concurrently: list the providers and try again"
+            )
 
     async def _sealed_key(self, parameters: Mapping[str, str], binding: Binding) -> tuple[bytes, bytes]:
-        """A new wrapping key and what the provider made of it, once it was seen to open it. Raises ProviderError."""
+        """Return a new wrapping key and the provider's wrap of it, after a round-trip test. Raises ProviderError."""
         wrapping_key = self._runtime.random_bytes(KEY_BYTES)
         sealed_key = await self._ask("wrap", wrapping_key, parameters, binding)
         if not 0 < len(sealed_key) <= envelope.SEALED_BYTES_MAX:
-            raise ProviderError(Health.FAILED, "it wraps a key into nothing, or into more than can be stored")
+            raise ProviderError(
+                Health.FAILED, "the provider returned a wrapped key that is empty or too large to store"
+            )
         opened = await self._ask("unwrap", sealed_key, parameters, binding)
         if not envelope.same(opened, wrapping_key):
-            raise ProviderError(Health.WRONG_KEY, "it does not give back what it was given")
+            raise ProviderError(Health.WRONG_KEY, "the provider unwrapped a different key than it wrapped")
         return wrapping_key, sealed_key
 
     async def _wrapping_key(self, record: ProviderRecord) -> tuple[bytes, Binding]:
@@ -221,7 +229,9 @@ class ProviderWraps:
     ) -> bytes:
         kind = TYPES.get(binding.type)
         if kind is None:
-            raise ProviderError(Health.MISCONFIGURED, "this version knows no provider of this type; run a newer one")
+            raise ProviderError(
+                Health.MISCONFIGURED, "this version does not support the provider's type; run a newer version"
+            )
         order = Order(
             name=binding.name,
             type=binding.type,
@@ -255,22 +265,24 @@ def _checked(spec: Spec) -> dict[str, str]:
     if spec.name == SEAL_TYPE:
         raise _shamir_stays()
     if not NAME_PATTERN.fullmatch(spec.name):
-        raise InvalidArgument(f"a provider's name is {NAME_RULE}", field="name")
+        raise InvalidArgument(f"a provider's name must consist of {NAME_RULE}", field="name")
     kind = TYPES.get(spec.type)
     if kind is None:
-        raise InvalidArgument(f"the type is one of {', '.join(TYPES)}", field="type")
+        raise InvalidArgument(f"the type must be one of {', '.join(TYPES)}", field="type")
     if not 1 <= spec.priority <= PRIORITY_MAX:
-        raise InvalidArgument(f"the priority is from 1 (tried first) to {PRIORITY_MAX}", field="priority")
+        raise InvalidArgument(f"the priority must be from 1 (tried first) to {PRIORITY_MAX}", field="priority")
     return kind.checked(spec.parameters)
 
 
 def _shamir_stays() -> InvalidArgument:
-    return InvalidArgument("the Shamir seal is always there, and its shares always unseal", field="name")
+    return InvalidArgument(
+        "the Shamir seal is built in and cannot be added or removed; its shares always unseal", field="name"
+    )
 
 
 def _refused(name: str, error: ProviderError) -> FailedPrecondition:
     return FailedPrecondition(
-        f"nothing was changed, because provider {name} did not pass ({error.health.value}): {error.message}",
+        f"nothing was changed, because provider {name} failed its test ({error.health.value}): {error.message}",
         details={"health": error.health.value},
     )
 

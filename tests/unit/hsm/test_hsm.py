@@ -429,6 +429,6 @@ async def test_a_refused_pin_is_given_once(softhsm: SoftHsm, make: Any, monkeypa
         refusals = await asyncio.gather(*(hsm.destroy("nothing") for _ in range(3)), return_exceptions=True)
         assert {type(one) for one in refusals} == {Unavailable}
         texts = " ".join(str(one) for one in refusals)
-        assert (texts.count("PinIncorrect"), texts.count("not given again"), "9999" in texts) == (1, 2, False), texts
+        assert (texts.count("PinIncorrect"), texts.count("not sent again"), "9999" in texts) == (1, 2, False), texts
         monkeypatch.setenv("HSM_PIN", PIN)
         await hsm.destroy("nothing")

@@ -94,7 +94,7 @@ async def test_the_first_request_after_a_long_sleep_finds_no_keys_whatever_the_c
         rig.consensus.quorum_contact_age_s = 0.0  # a message that was sent during the sleep, and read just now
         with pytest.raises(Sealed):
             _ = rig.guard.barrier
-        assert rig.seal.status().last_seal_reason.startswith("this node stood still for 16.0 s")
+        assert rig.seal.status().last_seal_reason.startswith("this node was paused for 16.0 s")
 
 
 async def test_the_timer_seals_without_any_request() -> None:

@@ -70,7 +70,7 @@ def test_a_wrap_moved_to_another_seal_does_not_open(change: dict[str, Any]) -> N
     with pytest.raises(ShareRejected):
         moved.unwrap(SHARE_KEY)
     rechecked = msgspec.structs.replace(moved, check_value=config(**change).check_value)
-    with pytest.raises(Corruption, match="does not open"):
+    with pytest.raises(Corruption, match="cannot be decrypted"):
         rechecked.unwrap(SHARE_KEY)
 
 

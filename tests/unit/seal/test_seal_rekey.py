@@ -74,7 +74,7 @@ async def test_until_the_new_shares_are_verified_the_old_ones_unseal() -> None:
         assert made.in_force == "pending"
         manager.seal("test")
         await unsealed(manager, shares)
-        with pytest.raises(FailedPrecondition, match="wait for verification"):
+        with pytest.raises(FailedPrecondition, match="await verification"):
             await ceremony.give((await ceremony.status()).nonce, shares.texts[0])
         with pytest.raises(InvalidArgument, match="nonce"):
             await ceremony.verify((await ceremony.status()).nonce, made.texts[0])
@@ -118,7 +118,7 @@ async def test_shares_that_could_not_be_answered_in_time_are_not_made() -> None:
         before = consensus.records[SEAL_KEY]
         for text in shares.texts[:2]:
             await ceremony.give(began.nonce, text, answer_by=0.0)
-        with pytest.raises(Unavailable, match="nothing was made"):
+        with pytest.raises(Unavailable, match="no shares were generated"):
             await ceremony.give(began.nonce, shares.texts[2], answer_by=0.0)
         assert consensus.records[SEAL_KEY] == before
 
@@ -151,7 +151,7 @@ async def test_new_shares_of_a_rekey_that_a_restore_brought_back_do_not_replace_
         await ceremony.init(shares=1, threshold=1, verify=False, recipients=None)
         later = await give_all(ceremony, shares)
         consensus.records[key] = kept
-        with pytest.raises(FailedPrecondition, match="in force no more"):
+        with pytest.raises(FailedPrecondition, match="no longer current"):
             await ceremony.verify(void.verification_nonce, void.texts[0])
         await ceremony.cancel()
         assert (await ceremony.status()).set_id == later.set_id
@@ -216,13 +216,13 @@ QTFgIAOBYhBCNviWKwmIfYYMnLa6XiE5HnJnprBQJrJXK2AhsDBQsJCAcCBhUKCQgLAgQWAgMBAh4BAh
 A4Nf5BLa6/BTuoyczbt2nQyVdl+QS4388hwAX+JDK5QwMBCAeIeAQYFgIAIBYhBCNviWKwmIfYYMnLa6XiE5HnJnprBQJrJXK2AhsMAAoJEKXi
 E5HnJnpr5X4A/0+N3A2nIEDBaNBh8lvrlZ8gyG1edB5tPgovQ3dpX9GaAP98seSK3r8yo6kZSct1FfKOnFM5MK0w8kdanj+eQsXWBg==
 """
-"""A public key whose signatures on itself are over SHA-1, as `gpg --cert-digest-algo SHA1` makes them."""
+"""A public key whose signatures on itself are such as SHA-1, as `gpg --cert-digest-algo SHA1` makes them."""
 
 
 @pytest.mark.parametrize(
     ("kind", "keys", "problem"),
     [
-        ("pgp", [OVER_SHA_1], "over SHA-1: make them anew"),
+        ("pgp", [OVER_SHA_1], "such as SHA-1: make them anew"),
         ("pgp", ["x"], "cannot be read"),
         ("pgp", ["-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nzz"], "cannot be read"),
         ("age", ["age1nonsense"], "cannot be used"),

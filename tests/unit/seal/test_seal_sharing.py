@@ -299,7 +299,7 @@ async def test_what_was_not_asked_for_twice_delivered_late_or_wrong_does_not_uns
         await offer(first)
         with pytest.raises(FailedPrecondition):
             await deliver(first, old, key)
-        with pytest.raises(FailedPrecondition, match="does not open this node's keyring"):
+        with pytest.raises(FailedPrecondition, match="does not decrypt this node's keyring"):
             await deliver(first, await offer(first), bytes(32))
         with pytest.raises(InvalidArgument):
             await first.port.call("node-2", DELIVER_CALL, b"?", timeout_s=1)

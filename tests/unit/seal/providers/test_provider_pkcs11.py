@@ -85,7 +85,7 @@ def test_a_pin_that_was_refused_is_given_once_and_again_only_when_it_changed(
     assert "PinIncorrect" in first.message
     again = failed(one)
     assert again.health is Health.REFUSED
-    assert "not given again" in again.message
+    assert "not sent again" in again.message
     pin.write_text(PIN + "\n")
     assert one.wrap(KEY, BINDING)
 
@@ -96,7 +96,7 @@ def test_a_pin_that_was_refused_is_remembered_over_a_restart(hsm: SoftHsm, tmp_p
     pin.chmod(0o600)
     assert "PinIncorrect" in failed(provider(hsm, memory, pin_file=str(pin), pin_env="")).message
     restarted = provider(hsm, memory, pin_file=str(pin), pin_env="")
-    assert "not given again" in failed(restarted).message
+    assert "not sent again" in failed(restarted).message
     assert b"9999" not in memory.read_bytes()
     pin.write_text(PIN + "\n")
     assert restarted.wrap(KEY, BINDING)
