@@ -137,7 +137,7 @@ async def commit(consensus: Consensus, batch: Batch, seal_record: bytes, *, wait
 
 def _shares_lost() -> OutcomeUnknown:
     return OutcomeUnknown(
-        "it is unknown whether the cluster was initialized, and the generated shares are lost. Check the"
+        "it is unknown whether the cluster was initialized, and its new shares are lost. Check the"
         " status once a leader is elected. If the cluster is initialized, its keys cannot be recovered, but"
         " it holds no data yet: stop all nodes, empty their data directories and initialize again. Otherwise"
         " just initialize again",

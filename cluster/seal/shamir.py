@@ -75,7 +75,7 @@ def combine(shares: Sequence[bytes]) -> bytes:
     value. Raise ValueError if the shares differ in length, or an x is 0 or repeated.
     """
     if not shares or len({len(share) for share in shares}) != 1 or len(shares[0]) < 2:
-        raise ValueError("all shares must have the same length, at least two bytes")
+        raise ValueError("all shares must be of the same length, at least two bytes")
     xs = [share[-1] for share in shares]
     if 0 in xs or len(set(xs)) != len(xs):
         raise ValueError("the shares' x coordinates must be distinct and not 0")

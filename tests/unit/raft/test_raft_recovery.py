@@ -72,7 +72,7 @@ def test_a_majority_that_waits_for_a_file_that_nobody_has_can_give_the_restore_u
 
 def test_a_restore_that_a_survivor_has_carried_out_is_not_given_up() -> None:
     waits = Disk("d", [1, 1, 1]).survey(restores=((3, "aa"),))
-    with pytest.raises(FailedPrecondition, match="e has carried out the restore that d waits with: leave d out"):
+    with pytest.raises(FailedPrecondition, match="e already applied the restore that d is waiting for: leave d out"):
         plan([waits, Disk("e", [1, 1], applied=3).survey()], give_up_restore=True)
 
 
@@ -121,17 +121,17 @@ def test_a_learner_can_be_the_best() -> None:
         ([], "specify the data directories"),
         ([Disk("d", [1]).survey(), Disk("d", [1]).survey()], "d is given twice"),
         ([Disk("d", [1]).survey(), Disk("e", [1]).survey(cluster_name="test")], "different clusters"),
-        ([Disk("x", [1]).survey()], "x is no member by its own log"),
+        ([Disk("x", [1]).survey()], "x is not a member according to its own log"),
         ([Disk("a", [1], names="abc").survey(), Disk("c", [1], names="abc").survey()], "nothing is lost: a, c are"),
         ([Disk("a", [1], names="a").survey()], "a is the only voter"),
         ([Disk("d", [1, 1]).survey(), Disk("e", [1, 1], text="w").survey()], "contradict each other at index 2"),
         ([Disk("d", [2, 2]).survey(), Disk("e", [1, 1], applied=3).survey()], "contradict each other at index 2"),
         ([Disk("d", [2]).survey(), Disk("e", [1, 1, 1], applied=3).survey()], "contradict each other at index"),
         ([Disk("d", [1]).survey(), Disk("e", [1]).survey(state_digest="00" * 16)], "contradict each other at index 1"),
-        ([Disk("d", [1, 2]).survey(lineage=FIRST.hex()), Disk("e", [1]).survey()], "e was given up in an earlier"),
+        ([Disk("d", [1, 2]).survey(lineage=FIRST.hex()), Disk("e", [1]).survey()], "e was excluded by an earlier"),
         (
             [Disk("d", [1, 2]).survey(lineage=FIRST.hex()), Disk("e", [1]).survey(lineage=SECOND.hex())],
-            "e and d were recovered apart",
+            "e and d were recovered separately",
         ),
     ],
 )  # fmt: skip
@@ -189,7 +189,7 @@ def test_a_cluster_is_not_recovered_for_ever() -> None:
     disk = Disk("d", [1])
     payload = membership.encode(Configuration((member("d"),), (), FIRST * RECOVERIES_MAX))
     disk.journal.append(follow(disk.journal.last, term=1, cluster_time_ms=9, kind=Kind.MEMBERSHIP, payload=payload))
-    with pytest.raises(FailedPrecondition, match="recovered 128 times"):
+    with pytest.raises(FailedPrecondition, match="limit of 128 recoveries"):
         recover(disk.journal, member=member("d"), term=50, recovery_id=FIRST)
 
 

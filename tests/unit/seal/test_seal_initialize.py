@@ -274,7 +274,7 @@ async def test_another_clusters_seal_that_came_first_makes_the_own_shares_void()
 async def test_an_outcome_that_stays_unknown_is_reported_plainly_and_so_is_what_came_of_it() -> None:
     consensus, manager = await new_node(outcome_wait_s=0.05)
     consensus.fail_next(Fault.LATE, *[Fault.NOT_LEADER] * 50)
-    with pytest.raises(OutcomeUnknown, match=r"shares .* are lost.*empty their data directories") as caught:
+    with pytest.raises(OutcomeUnknown, match=r"shares are lost.*empty their data directories") as caught:
         await initialized(manager)
     assert caught.value.details == {"shares": "lost"}
     assert manager.status().last_seal_reason == ""

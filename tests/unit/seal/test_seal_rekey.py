@@ -135,7 +135,7 @@ async def test_one_rekey_at_a_time_and_a_cancelled_one_leaves_nothing() -> None:
         await ceremony.cancel(began.nonce)
         assert set(consensus.records) == before
         for call in (ceremony.cancel(), ceremony.give(began.nonce, shares.texts[0])):
-            with pytest.raises(FailedPrecondition, match="no rekey is under way"):
+            with pytest.raises(FailedPrecondition, match="no rekey is in progress"):
                 await call
         again = await ceremony.init(shares=3, threshold=2, verify=True, recipients=None)
         assert (again.progress, again.nonce != began.nonce) == (0, True)
@@ -222,7 +222,7 @@ E5HnJnpr5X4A/0+N3A2nIEDBaNBh8lvrlZ8gyG1edB5tPgovQ3dpX9GaAP98seSK3r8yo6kZSct1FfKO
 @pytest.mark.parametrize(
     ("kind", "keys", "problem"),
     [
-        ("pgp", [OVER_SHA_1], "such as SHA-1: make them anew"),
+        ("pgp", [OVER_SHA_1], "such as SHA-1 signatures: renew them"),
         ("pgp", ["x"], "cannot be read"),
         ("pgp", ["-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nzz"], "cannot be read"),
         ("age", ["age1nonsense"], "cannot be used"),
