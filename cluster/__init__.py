@@ -1,1 +1,1 @@
-"""Layer 2, nodes that agree: consensus, seal, peer transport. `raft/` holds no key; `seal/` holds them."""
+"""Layer 2, the cluster: consensus, the seal and the peer transport. `raft/` holds no keys; `seal/` does."""

@@ -1,5 +1,7 @@
-"""Time limits that are nearly always taken back before they pass, as those of requests: one timer of the event loop
-serves them all, where one for each would cost more than what it guards."""
+"""Timeouts that share one event loop timer.
+
+Request timeouts are nearly always cancelled, and a timer for each would cost more than the request itself.
+"""
 
 from __future__ import annotations
 
@@ -8,13 +10,13 @@ import math
 from collections.abc import Callable
 
 LATE_S = 0.01
-"""How late an alarm may be: whoever sets thousands of them, each for another moment, has them go off together."""
+"""How late an alarm may fire, so that many alarms with different deadlines fire together."""
 
 Alarm = Callable[[], None]
 
 
 class Alarms:
-    """See the module. For one event loop. An alarm is its callback, which must not raise."""
+    """The alarms of one event loop. An alarm is identified by its callback, which must not raise."""
 
     __slots__ = ("_rings_at", "_set", "_timer")
 
@@ -24,13 +26,13 @@ class Alarms:
         self._rings_at = math.inf
 
     def set(self, alarm: Alarm, at: float) -> None:
-        """Have an alarm called at a moment of the event loop's clock, once."""
+        """Schedule an alarm to be called once, at a time on the event loop's clock."""
         self._set[alarm] = at
         if at < self._rings_at:
             self._ring_at(at)
 
     def clear(self, alarm: Alarm) -> None:
-        """Take an alarm back, if it has not gone off."""
+        """Cancel an alarm if it has not fired."""
         self._set.pop(alarm, None)
 
     def _ring_at(self, at: float) -> None:
@@ -42,7 +44,7 @@ class Alarms:
     def _ring(self) -> None:
         now, self._rings_at = asyncio.get_running_loop().time(), math.inf
         for alarm in [alarm for alarm, at in self._set.items() if at <= now]:
-            if self._set.pop(alarm, None) is not None:  # an earlier one may have had it taken back
+            if self._set.pop(alarm, None) is not None:  # an earlier alarm may have cancelled it
                 alarm()
         if self._set:
             at = max(min(self._set.values()), now + LATE_S)

@@ -1,15 +1,15 @@
-"""What recurs happens together. Each time that a timer wakes an idle process costs more than what is done then."""
+"""Aligns periodic tasks to a common interval. On an idle process, each timer wakeup costs more than the task."""
 
 from __future__ import annotations
 
 import asyncio
 
 BEAT_S = 0.5
-"""Rests that are as long or longer end with a beat of the event loop's clock."""
+"""Sleeps of at least this length end at a multiple of it on the event loop's clock."""
 
 
 def until_beat_s(rest_s: float) -> float:
-    """How long to rest instead, in seconds: up to half a beat more or less."""
+    """Return the aligned sleep time in seconds, which differs from `rest_s` by at most half an interval."""
     if rest_s < BEAT_S:
         return rest_s
     now_s = asyncio.get_running_loop().time()
@@ -17,5 +17,5 @@ def until_beat_s(rest_s: float) -> float:
 
 
 async def rest(rest_s: float) -> None:
-    """Rest for about so many seconds."""
+    """Sleep for about `rest_s` seconds."""
     await asyncio.sleep(until_beat_s(rest_s))

@@ -1,4 +1,4 @@
-"""What the leader does by itself, a step at a time, for as long as the node runs."""
+"""A loop for the leader's background work, which runs one step at a time for the life of the node."""
 
 from __future__ import annotations
 
@@ -12,19 +12,21 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Fatal, OutcomeUnknown, Overloaded, Unavailable
 
 PAUSE_S = 1.0
-"""How long a loop rests at first, and after a step that met a seal, another leader or a full queue, in seconds."""
+"""The pause in seconds before the first step, and after a step that hit a seal, a leader change or a full queue."""
 
 PAUSE_S_MAX = 64.0
-"""Up to how long it rests after a failure; twice as long after each further one, in seconds."""
+"""The maximum of the exponential backoff after failures, in seconds."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 class LeaderLoop:
-    """Takes a step, rests, and takes the next. A step that fails is logged and tried again: only a Fatal ends this.
+    """Runs a step repeatedly. A failed step is logged and retried; only a Fatal ends the loop.
 
-    step: does a piece of what is due, if the node leads, and returns how long to rest after it, in seconds. Nothing is
-    lost when it raises. rest: may end early, when there is something to do. on_failure: takes the loop's name."""
+    step: does some due work if the node is the leader, and returns the seconds to pause. It must be safe to retry.
+    rest: sleeps between steps, and may return early when there is work.
+    on_failure: called with the loop's name.
+    """
 
     def __init__(
         self,
@@ -43,11 +45,11 @@ class LeaderLoop:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Begin. Call once."""
+        """Start the loop. Call once."""
         self._task = asyncio.create_task(self._run(), name=self._name)
 
     async def stop(self) -> None:
-        """End. May be called again, and without `start`."""
+        """Stop the loop. Idempotent, and safe without `start`."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait({self._task})
@@ -62,7 +64,7 @@ class LeaderLoop:
                 self._runtime.on_fatal(error)
                 return
             except (Unavailable, Overloaded, OutcomeUnknown):
-                pause_s = PAUSE_S  # sealed, deposed, overloaded: whoever leads then goes on
+                pause_s = PAUSE_S  # sealed, deposed or overloaded: the next leader or step continues
             except Exception:
                 pause_s = backoff_s = min(2 * backoff_s, PAUSE_S_MAX)
                 log.exception("leader_work_failed", work=self._name, again_s=pause_s)

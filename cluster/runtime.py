@@ -1,4 +1,4 @@
-"""What no part of a node takes by itself: time, randomness, and the end of the process."""
+"""The injected dependencies of every part of a node: time, randomness and process termination."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ def _unhandled(error: Fatal) -> None:
 
 @dataclass(frozen=True)
 class Runtime:
-    """Made once, by the composition root, and passed to every part. A simulation makes its own."""
+    """Created once by the composition root and passed to every part. A simulation supplies its own."""
 
     monotonic: Callable[[], float] = elapsed_s
-    """Seconds since some moment; never goes back. For intervals and deadlines."""
+    """Monotonic time in seconds, for intervals and deadlines."""
     wall_clock: Callable[[], float] = time.time  # noqa: TID251 - handed out from here
-    """Unix time in seconds. For what people read and for what outlives the process."""
+    """Unix time in seconds, for display and for stored timestamps."""
     random_bytes: Callable[[int], bytes] = os.urandom
-    """As many bytes as asked for, fit for keys."""
+    """Cryptographically secure random bytes."""
     rng: random.Random = field(default_factory=random.SystemRandom)
-    """For choices that protect nothing, such as when to stand for election."""
+    """Randomness without security relevance, such as election timeouts."""
     on_fatal: Callable[[Fatal], None] = _unhandled
-    """Ends the process, soon: its state cannot be trusted."""
+    """Terminates the process soon, because its state cannot be trusted."""
 
     def now(self) -> datetime:
-        """The wall clock, in UTC."""
+        """Return the wall clock time in UTC."""
         return datetime.fromtimestamp(self.wall_clock(), UTC)
 
     def now_ms(self) -> int:
-        """The wall clock, in milliseconds."""
+        """Return the Unix time in milliseconds."""
         return int(self.wall_clock() * 1000)

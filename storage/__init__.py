@@ -1,1 +1,1 @@
-"""Layer 1, bytes at rest: stores, the AEAD envelope, the keyring, encrypted names, the barrier, transactions."""
+"""Layer 1, data at rest: stores, the AEAD envelope, the keyring, encrypted names, the barrier and transactions."""

@@ -1,11 +1,11 @@
-"""The barrier: the one place where names and values pass between plaintext and ciphertext.
+"""The barrier: the only place where names and values are converted between plaintext and ciphertext.
 
-Everything above it sees paths and plaintext, everything below it (log, store, snapshot, wire) ciphertext only. It lives
-as long as the node is unsealed, and takes up every keyring that replaces its own while it does. One thread.
+Code above it sees paths and plaintext; code below it (log, store, snapshots, network) sees only ciphertext. It exists
+while the node is unsealed, and switches to each new keyring during that time. It is not thread-safe.
 
-The fence ties what is written to the keyring it was encrypted with. Every batch carries it as a precondition, so that a
-batch made with a keyring that was replaced meanwhile conflicts and is made again. Hence every record with a higher
-revision than the keyring's is of that keyring's active term.
+The fence ties a write to the keyring that encrypted it. Every batch carries it as a precondition, so a batch encrypted
+with a replaced keyring conflicts and is retried. Every record with a higher revision than the keyring's therefore uses
+that keyring's active term.
 """
 
 from __future__ import annotations
@@ -24,25 +24,26 @@ from holdfast.storage.keyring import Keyring, UnknownTerm
 from holdfast.storage.keys import KEY_BYTES_MAX
 
 CACHED_PATHS_MAX = 8192
-"""How many paths' physical keys are remembered."""
+"""The maximum number of cached physical keys."""
 
 _SEGMENT_BYTES_MIN = 2 + names.SIV_BYTES + 1
 
 LISTED_NAMES_MAX = 16_384
-"""How many names are remembered by their ciphertexts, for the next list: about 5 MB."""
+"""The maximum number of decrypted names cached for listings: about 5 MB."""
 
 _LISTED_KEY_BYTES_MAX = 512
-"""Names with longer keys are not remembered: all of them would take fifteen times as much."""
+"""Names with longer keys are not cached, because the cache could grow fifteen times as large."""
 
 _CACHED_PATH_CHARS_MAX = 512
-"""Longer paths are not remembered, so that the cache stays within a few MiB."""
+"""Longer paths are not cached, so that the cache stays within a few MiB."""
 
 
 class Barrier:
-    """Encrypts and decrypts with one keyring, which it owns. After `close` every use raises Sealed.
+    """Encrypts and decrypts with one keyring, which it owns. After `close`, every use raises Sealed.
 
-    random_bytes: cryptographically secure; gives the nonces. fence: the keyring's record and its revision; None for a
-    keyring that is not stored yet. refresh: has the newest stored keyring taken up (`adopt`).
+    random_bytes: a cryptographically secure source of nonces.
+    fence: the key and revision of the keyring record; None for a keyring that is not stored yet.
+    refresh: loads the newest stored keyring and passes it to `adopt`.
     """
 
     __slots__ = ("_encryptions", "_fence", "_keyring", "_listed", "_physical", "_random_bytes", "_refresh")
@@ -65,91 +66,96 @@ class Barrier:
 
     @property
     def encryptions(self) -> int:
-        """How many values this barrier has encrypted under the active term, for rotation by count
-        (`envelope.ENCRYPTIONS_PER_TERM_MAX`)."""
+        """The number of values that this barrier has encrypted under the active term, for rotation by count."""
         return self._encryptions
 
     @property
     def fence(self) -> Precondition | None:
-        """What must hold when a batch that was encrypted here is applied."""
+        """The precondition that every batch encrypted with this barrier must carry."""
         return self._fence
 
     @property
     def keyring(self) -> Keyring:
-        """The keyring in use; for those who replace or show it. Do not keep it."""
+        """The current keyring, for rotation and status. Do not retain it."""
         return self._keyring
 
     def adopt(self, keyring: Keyring, fence: Precondition) -> None:
-        """Go over to a keyring that replaces this one's. Requests under way go over with it: what they read before is
-        plaintext by now, and what they will write is encrypted at once, when their batch is made.
+        """Switch to a successor of the current keyring. Raise Corruption if it belongs to another cluster's data.
 
-        Raises Corruption when the keyring is of another tree."""
+        Running requests are unaffected: their reads are already decrypted, and their writes are encrypted in one step
+        when the batch is built.
+        """
         if not keyring.succeeds(self._keyring):
-            raise Corruption("the stored keyring is of another cluster's data: restore this node from its peers")
+            raise Corruption("the stored keyring belongs to another cluster's data: restore this node from its peers")
         if keyring.active_term != self._keyring.active_term:
             self._encryptions = 0
         earlier, self._keyring, self._fence = self._keyring, keyring, fence
         earlier.close()
 
     async def refresh(self) -> bool:
-        """Take up the newest keyring that is stored here. Returns whether there was a newer one. To be called when a
-        value's term is not known: its keyring may have been applied in the very step in which the value was."""
+        """Load the newest locally stored keyring, and return whether it is newer than the current one.
+
+        Call this for a value with an unknown term: its keyring may have been applied in the same step as the value.
+        """
         before = self._keyring
         if self._refresh is not None:
             await self._refresh()
         return self._keyring is not before
 
     def physical(self, path: str) -> bytes:
-        """The physical key of a logical path such as "shared/a/b". The class alone gives the root of its tree.
+        """Return the physical key of a logical path such as "shared/a/b". A class alone gives the root of its tree.
 
-        Raises InvalidArgument when the path is malformed or its key would pass KEY_BYTES_MAX."""
-        cipher = self._keyring.name_cipher()  # first: a closed barrier answers nothing, from its cache neither
+        Raise InvalidArgument if the path is malformed or its key would exceed KEY_BYTES_MAX.
+        """
+        cipher = self._keyring.name_cipher()  # first, so that a closed barrier does not serve from its cache
         cached = self._physical.get(path)
         if cached is not None:
             self._physical.move_to_end(path)
             return cached
         parent, _, name = path.rpartition("/")
-        if parent in self._physical:  # which was checked
+        if parent in self._physical:  # the parent is already validated
             paths.check_name(name)
         elif len(paths.split(path)[1]) * _SEGMENT_BYTES_MIN > KEY_BYTES_MAX:
             raise _too_long()
         return self._derive(cipher, path)
 
     def segment(self, parent_key: bytes, name: str) -> bytes:
-        """The framed segment of a name directly below a physical key. Raises InvalidArgument for a malformed name."""
+        """Return the framed segment of a name directly below a physical key. Raises InvalidArgument."""
         paths.check_name(name)
         return names.encrypt_segment(self._keyring.name_cipher(), parent_key, name)
 
     def open_segment(self, parent_key: bytes, segment: bytes) -> str:
-        """The name in a framed segment below a physical key. Raises Corruption when it does not open."""
+        """Decrypt the name in a framed segment below a physical key. Raises Corruption."""
         return names.decrypt_segment(self._keyring.name_cipher(), parent_key, segment)
 
     def open_segments(self, parent_key: bytes, segments: Sequence[bytes]) -> list[str]:
-        """As `open_segment`, for those of a list. A name has one ciphertext in a folder, by which it is remembered."""
-        cipher, listed, found = self._keyring.name_cipher(), self._listed, list[str]()
+        """Decrypt the names of a listing. Name encryption is deterministic, so results are cached by ciphertext."""
+        cipher, listed, decrypted = self._keyring.name_cipher(), self._listed, list[str]()
         for segment in segments:
             key = parent_key + segment
             if (name := listed.get(key)) is None:
                 name = names.decrypt_segment(cipher, parent_key, segment)
                 if len(key) <= _LISTED_KEY_BYTES_MAX:
                     listed[key] = name
-            found.append(name)
+            decrypted.append(name)
         while len(listed) > LISTED_NAMES_MAX:
             listed.popitem(last=False)
-        return found
+        return decrypted
 
     def encrypt(self, key: bytes, plaintext: bytes) -> bytes:
-        """The envelope of a value, under the active term, that opens only at the physical key `key`."""
+        """Encrypt a value under the active term, bound to the physical key `key`."""
         keyring = self._keyring
         term = keyring.active_term
         self._encryptions += 1
         return envelope.encrypt(keyring.cipher(term), term, self._random_bytes(envelope.NONCE_BYTES), key, plaintext)
 
     def decrypt(self, key: bytes, sealed: bytes) -> bytes:
-        """The value in the envelope stored at the physical key `key`, by a current or a retained key. Raises Corruption
-        when it is no envelope, and UnknownTerm (see `refresh`) when no key decrypts it."""
+        """Decrypt the envelope stored at the physical key `key`, with a current or a retained key.
+
+        Raise Corruption if it is not an envelope, and UnknownTerm (see `refresh`) if no key decrypts it.
+        """
         keyring = self._keyring
-        keyring.name_cipher()  # a closed barrier is sealed, whatever it is given
+        keyring.name_cipher()  # raises Sealed on a closed barrier, whatever the input
         term = envelope.term_of(sealed)
         try:
             return envelope.decrypt(keyring.cipher(term), key, sealed)
@@ -161,13 +167,15 @@ class Barrier:
         raise UnknownTerm(message)
 
     def decrypt_current(self, key: bytes, sealed: bytes) -> bytes:
-        """As `decrypt`, without retained keys: for input from clients, for which a dropped key must stay dropped.
-        Raises Corruption when it does not open, and UnknownTerm when the keyring lacks its term."""
-        self._keyring.name_cipher()  # a closed barrier is sealed, whatever it is given
+        """Decrypt without retained keys. Use this for client input, for which a dropped key must stay unusable.
+
+        Raise Corruption if decryption fails, and UnknownTerm if the keyring lacks the term.
+        """
+        self._keyring.name_cipher()  # raises Sealed on a closed barrier, whatever the input
         return envelope.decrypt(self._keyring.cipher(envelope.term_of(sealed)), key, sealed)
 
     def decrypt_all(self, keys: Sequence[bytes], sealed: Sequence[bytes | None]) -> list[bytes | None]:
-        """As `decrypt`, for several values at once; None stands for one that is not there."""
+        """Decrypt several values like `decrypt`. None is passed through."""
         self._keyring.name_cipher()
         try:
             return envelope.decrypt_all(self._keyring.cipher, keys, sealed)
@@ -177,17 +185,17 @@ class Barrier:
             ]
 
     def request_key(self, material: bytes) -> bytes:
-        """16 bytes, a keyed hash that stands for a request id in the state machine."""
+        """Return the 16-byte keyed hash that represents a request id in the state machine."""
         return self._keyring.request_key(material)
 
     def close(self) -> None:
-        """Drop the keyring, the ciphers and every remembered name. May be called again."""
+        """Drop the keyring, the ciphers and all cached names. Idempotent."""
         self._keyring.close()
         self._physical.clear()
         self._listed.clear()
 
     def _derive(self, cipher: AESSIV, path: str) -> bytes:
-        """The key of a checked path, by way of its nearest remembered ancestor."""
+        """Derive the key of a validated path from its nearest cached ancestor."""
         key = self._physical.get(path)
         if key is not None:
             self._physical.move_to_end(path)
@@ -215,5 +223,5 @@ class Barrier:
 
 def _too_long() -> InvalidArgument:
     return InvalidArgument(
-        f"a path is too long or too deep: its encrypted form passes {KEY_BYTES_MAX} bytes", field="path"
+        f"the path is too long or too deep: its encrypted form exceeds {KEY_BYTES_MAX} bytes", field="path"
     )

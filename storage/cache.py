@@ -1,9 +1,9 @@
-"""Values worked out of stored records, kept until one of those records changes.
+"""A cache of values computed from stored records, invalidated when one of those records changes.
 
-Whoever works a value out has every record watched before reading it. An apply marks the watches of what it changed, so
-that a value stands as long as none of its watches is marked: one that was being worked out meanwhile, too. What is kept
-is therefore never older than the state that this node has applied. Whether that is current is for a read barrier or a
-proposal to show, as it is for the records themselves.
+Each record is watched before it is read. An apply marks the watches of the records that it changed, and a value is
+valid as long as none of its watches is marked, which also covers a change during the computation. A cached value is
+therefore never older than this node's applied state. As with the records themselves, only a read barrier or a proposal
+shows that this state is current.
 """
 
 from __future__ import annotations
@@ -14,18 +14,17 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 VALUES_MAX = 28_000
-"""How many values are kept: two for each secret that is read, in about 80 MiB. The oldest goes first."""
+"""The maximum number of cached values: two per secret read, about 80 MiB. The oldest is evicted first."""
 
 SEALED_MAX = 16_384
-"""How many records are kept as they are stored, which is encrypted. The oldest goes first."""
+"""The maximum number of records cached in their encrypted form. The oldest is evicted first."""
 
 _SEALED_BYTES_MAX = 1024
-"""How large one may be: all of them take 20 MiB at most."""
+"""The maximum size of such a record, which limits that cache to 20 MiB."""
 
 
 class Watch:
-    """One record since somebody began to read it, for as long as anybody holds on to this. revision: 0 where there is
-    none."""
+    """Tracks whether a record has changed since it was read. `revision` is 0 if the record does not exist."""
 
     __slots__ = ("__weakref__", "changed", "key", "revision")
 
@@ -39,19 +38,19 @@ class Watch:
 
 
 class CachedValue:
-    """A value, and the records that it was worked out of."""
+    """A value and the watches of the records that it was computed from."""
 
     __slots__ = ("stood_at", "value", "watches")
 
     def __init__(self, value: Any, watches: Sequence[Watch]) -> None:
         self.stood_at = -1
-        """The number of applies at which this was last seen to stand."""
+        """The value of `RecordCache.applies` when this value was last found valid."""
         self.value = value
         self.watches = watches
 
     @property
     def stands(self) -> bool:
-        """Whether all the records are as they were."""
+        """Whether none of the records has changed."""
         for watch in self.watches:  # noqa: SIM110 - asked several times a request, and a generator costs thrice as much
             if watch.changed:
                 return False
@@ -62,8 +61,11 @@ class CachedValue:
 
 
 class RecordCache:
-    """See the module. `applied` is to be called with every apply before anybody can see what it changed; `forget` is
-    for a state that was replaced as a whole, and for keys that are dropped."""
+    """The cache of one node.
+
+    Call `applied` on every apply, before its changes become visible. Call `forget` when the whole state is replaced or
+    the keys are dropped.
+    """
 
     def __init__(self, *, values_max: int = VALUES_MAX) -> None:
         self._values_max = values_max
@@ -71,10 +73,10 @@ class RecordCache:
         self._watches: WeakValueDictionary[bytes, Watch] = WeakValueDictionary()
         self._sealed: OrderedDict[bytes, bytes] = OrderedDict()
         self.applies = 0
-        """Counts the changes of the state: what was read under one number was all true at one moment."""
+        """Counts state changes. All reads made while it has the same value see the same state."""
 
     def applied(self, _index: int, changed: Sequence[bytes]) -> None:
-        """Records have changed. A listener of Consensus."""
+        """Invalidate the changed records. This is a Consensus listener."""
         self.applies += 1
         for key in changed:
             self._sealed.pop(key, None)
@@ -85,40 +87,40 @@ class RecordCache:
     async def sealed(
         self, keys: Sequence[bytes], read: Callable[[Sequence[bytes]], Awaitable[Sequence[bytes | None]]]
     ) -> Sequence[bytes | None]:
-        """Records as they are stored, those that are not kept out of `read`."""
-        found = [*map(self._sealed.get, keys)]
-        if None not in found:
-            return found
-        places = [place for place, value in enumerate(found) if value is None]
-        applies, missing = self.applies, await read([keys[place] for place in places])
-        for place, value in zip(places, missing, strict=True):
-            found[place] = value
+        """Return records in their encrypted form, calling `read` for those that are not cached."""
+        values = [*map(self._sealed.get, keys)]
+        if None not in values:
+            return values
+        indexes = [index for index, value in enumerate(values) if value is None]
+        applies, missing = self.applies, await read([keys[index] for index in indexes])
+        for index, value in zip(indexes, missing, strict=True):
+            values[index] = value
             if value is not None and len(value) <= _SEALED_BYTES_MAX and applies == self.applies:
-                self._sealed[keys[place]] = value
+                self._sealed[keys[index]] = value
         while len(self._sealed) > SEALED_MAX:
             self._sealed.popitem(last=False)
-        return found
+        return values
 
     def watch(self, key: bytes) -> Watch:
-        """Have a record watched from now on. To be called before the record is read."""
+        """Return the watch of a record. Call this before reading the record."""
         watch = self._watches.get(key)
         if watch is None:
             watch = self._watches[key] = Watch(key)
         return watch
 
     def find(self, name: Hashable) -> CachedValue | None:
-        """What is kept under a name and stands."""
-        kept = self._values.get(name)
-        if kept is None or kept.stood_at == self.applies:
-            return kept
-        if kept.stands:
-            kept.stood_at = self.applies
-            return kept
+        """Return the value cached under a name if it is still valid, otherwise None."""
+        cached = self._values.get(name)
+        if cached is None or cached.stood_at == self.applies:
+            return cached
+        if cached.stands:
+            cached.stood_at = self.applies
+            return cached
         del self._values[name]
         return None
 
     def keep(self, name: Hashable, kept: CachedValue) -> None:
-        """Keep a value that was worked out, if it stands: else it would outlive a seal, found by nobody."""
+        """Cache a value if it is still valid. An invalid one would never be found, and would survive sealing."""
         if not kept.stands:
             return
         if len(self._values) >= self._values_max:
@@ -126,7 +128,7 @@ class RecordCache:
         self._values[name] = kept
 
     def forget(self) -> None:
-        """Drop all values, those that are being used or worked out as well."""
+        """Invalidate all values, including those in use or being computed."""
         self.applies += 1
         for watch in self._watches.values():
             watch.changed = True

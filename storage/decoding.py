@@ -1,4 +1,4 @@
-"""Structs as msgpack, as they are stored and as nodes send them, and what comes of bytes that are none of ours."""
+"""Decoding of stored records and peer messages from msgpack, with errors for malformed input."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import msgspec
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 MALFORMED = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
-"""What `msgspec.msgpack.decode` raises for bytes that are none of ours: it lets text that is not UTF-8 and deep nesting
-through as the interpreter's own errors."""
+"""The exceptions of `msgspec.msgpack.decode` for malformed input. Invalid UTF-8 and deep nesting raise built-in errors.
+"""
 
 FORMAT = 1
-"""Of every record: its member `format` where it has one, or the byte before it."""
+"""The format version of every record: its `format` field if it has one, or else its leading byte."""
 
 T = TypeVar("T")
 
@@ -23,34 +23,34 @@ def decode_record(record: bytes, kind: type[T], what: str) -> T: ...
 @overload
 def decode_record(record: bytes | None, kind: type[T], what: str) -> T | None: ...
 def decode_record(record: bytes | None, kind: type[T], what: str) -> T | None:
-    """What a stored record says; None for none. what: the record, in the singular, for errors. Raises Corruption."""
+    """Decode a stored record, passing None through. `what` names the record in errors. Raises Corruption."""
     if record is None:
         return None
     try:
-        found: Any = msgspec.msgpack.decode(record, type=kind)
+        decoded: Any = msgspec.msgpack.decode(record, type=kind)
     except MALFORMED:
         # Not chained: the cause may quote the record.
         raise Corruption(f"{what} does not parse: restore this node from its peers or a snapshot") from None
-    if getattr(found, "format", FORMAT) != FORMAT:
-        raise Corruption(f"{what} has format {found.format}, this build reads {FORMAT}: upgrade this node")
-    return found  # type: ignore[no-any-return]
+    if getattr(decoded, "format", FORMAT) != FORMAT:
+        raise Corruption(f"{what} has format {decoded.format}, this build reads {FORMAT}: upgrade this node")
+    return decoded  # type: ignore[no-any-return]
 
 
 def decode_message(message: bytes, kind: type[T], what: str) -> T:
-    """What another node has sent. what: the message, in the singular, for errors. Raises InvalidArgument."""
+    """Decode a message from another node. `what` names the message in errors. Raises InvalidArgument."""
     try:
         return msgspec.msgpack.decode(message, type=kind)
     except MALFORMED:
-        raise InvalidArgument(f"{what} has an unknown form; do the nodes run one version?") from None
+        raise InvalidArgument(f"{what} has an unknown format; check that all nodes run the same version") from None
 
 
 def encode_after_format(record: msgspec.Struct) -> bytes:
-    """A record after a byte that is its format."""
+    """Encode a record with a leading format byte."""
     return bytes((FORMAT,)) + msgspec.msgpack.encode(record)
 
 
 def decode_after_format(stored: bytes, kind: type[T], what: str) -> T:
-    """What `encode_after_format` made. what: see `decode_record`. Raises Corruption."""
+    """Decode the result of `encode_after_format`. `what` names the record in errors. Raises Corruption."""
     if stored[:1] != bytes((FORMAT,)):
         form = stored[0] if stored else "none"
         raise Corruption(f"{what} has the unknown format {form}: run the version that wrote it, or restore a snapshot")

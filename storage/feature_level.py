@@ -25,7 +25,7 @@ class FeatureLevel(enum.IntEnum):
     """The formats that release 0.3.0 added."""
 
     def require(self, needed: FeatureLevel, feature: str) -> None:
-        """Raise FailedPrecondition if this level is below `needed`. feature: the subject of the error message."""
+        """Raise FailedPrecondition if this level is below `needed`. `feature` is the subject of the error message."""
         if self < needed:
             raise FailedPrecondition(
                 f"{feature} needs feature level {needed:d}, and this cluster is at level {self:d}: upgrade every node,"
@@ -38,9 +38,10 @@ NEWEST_LEVEL = max(FeatureLevel)
 
 
 def level_of(seal_record: bytes | None) -> FeatureLevel:
-    """The level in a seal record. Without a record the cluster is being initialized, at the newest level.
+    """Return the level in a seal record. Without a record, the cluster is being initialized at the newest level.
 
-    Raises Corruption if this build does not support the level."""
+    Raise Corruption if this build does not support the level.
+    """
     if seal_record is None:
         return NEWEST_LEVEL
     if not seal_record or not seal_record[0]:
@@ -54,5 +55,5 @@ def level_of(seal_record: bytes | None) -> FeatureLevel:
 
 
 def with_level(seal_record: bytes, level: FeatureLevel) -> bytes:
-    """The same seal record at another level."""
+    """Return the seal record with another level."""
     return bytes((level,)) + seal_record[1:]

@@ -1,10 +1,11 @@
-"""The folder of a RocksDB store, looked at before RocksDB opens it. Knows files, not RocksDB.
+"""Checks of a store's directory before RocksDB opens it. This module does not use RocksDB.
 
-Three traps are closed here. RocksDB makes a new, empty database where the file CURRENT is missing. rocksdict opens a
-folder written in its other key encoding without an error and then finds nothing in it; its file `rocksdict-config.json`
-distinguishes the encodings. And rocksdict rewrites that file at every start, in place, so that a kill at the wrong
-moment leaves half of it; the mark, written once and made durable before anything else, shows that the folder is ours
-anyway.
+It guards against three problems:
+- RocksDB creates a new, empty database if the file CURRENT is missing.
+- rocksdict opens a directory in its other key encoding without an error, and then finds no keys. Its file
+  `rocksdict-config.json` records the encoding.
+- rocksdict rewrites that file in place at every start, so a kill can truncate it. Our marker file, which is written
+  once and synced before anything else, still identifies the directory.
 """
 
 from __future__ import annotations
@@ -18,20 +19,21 @@ from typing import BinaryIO
 from holdfast.proto.errors import Corruption, FailedPrecondition, StorageFailed
 
 MARK = "holdfast-store"
-"""The file that says that a folder holds a store of ours."""
+"""The marker file that identifies a directory as a Holdfast store."""
 
 FORMAT = b"holdfast store, format 1\n"
-"""What the mark contains."""
+"""The content of the marker file."""
 
 _CONFIG = "rocksdict-config.json"
 
 
 def prepare(path: Path) -> tuple[bool, BinaryIO]:
-    """Make or check the folder of a store. Returns whether it holds a database already, and a file that locks the
-    folder until it is closed: RocksDB's own lock comes only after it has written to the folder.
+    """Create or check a store's directory. Return whether it already holds a database, and an open lock file.
 
-    Raises FailedPrecondition when the folder is in use or not ours, Corruption when a part of the database is missing,
-    and StorageFailed when the disk refuses."""
+    The lock is needed because RocksDB takes its own only after it has written to the directory. Raises
+    FailedPrecondition if the directory is in use or not ours, Corruption if part of the database is missing, and
+    StorageFailed on a disk error.
+    """
     try:
         _make(path)
         lock = (path / MARK).open("rb")
@@ -42,27 +44,28 @@ def prepare(path: Path) -> tuple[bool, BinaryIO]:
             lock.close()
             raise
     except OSError as error:
-        raise StorageFailed(f"the data folder {path} cannot be used: {error.strerror}") from error
+        raise StorageFailed(f"the data directory {path} cannot be used: {error.strerror}") from error
 
 
 class Held:
-    """A folder in use, known by a file in it that is kept open: its number is given to no other file meanwhile."""
+    """Identifies a directory in use by an open file in it, whose inode number cannot be reused while it is open."""
 
     def __init__(self, path: Path, file: BinaryIO | int) -> None:
-        """path: the file's name."""
+        """Record the identity of the open `file`, whose name is `path`."""
         self._path = str(path)
         self._file = os.fstat(file if isinstance(file, int) else file.fileno())
 
     def check(self) -> None:
-        """Raises StorageFailed unless the file that has the name is still the one that was opened."""
+        """Raise StorageFailed unless the path still refers to the file that was opened."""
         try:
             same = os.path.samestat(os.stat(self._path), self._file)
         except OSError:
             same = False
         if not same:
             raise StorageFailed(
-                f"the folder {os.path.dirname(self._path)} was removed, moved or replaced while this node used it:"
-                " the node stops and writes nothing more there. Start it again on the folder that it is to have"
+                f"the directory {os.path.dirname(self._path)} was removed, moved or replaced while this node"
+                " used it: the node stops and writes nothing more there. Restart it with the correct data"
+                " directory"
             )
 
 
@@ -74,7 +77,7 @@ def _make(path: Path) -> None:
     if not (path / MARK).exists():
         if _holds_database(path):
             raise FailedPrecondition(
-                f"the folder {path} holds a database that is not Holdfast's: choose another folder"
+                f"the directory {path} holds a database that is not Holdfast's: choose another directory"
             )
         write_mark(path)
 
@@ -84,24 +87,26 @@ def _lock(path: Path, lock: BinaryIO) -> None:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         raise FailedPrecondition(
-            f"the store in {path} is open in another process: stop that one, or use another folder"
+            f"the store in {path} is open in another process: stop that process, or use another directory"
         ) from None
 
 
 def _check(path: Path) -> bool:
     if (path / MARK).read_bytes() != FORMAT:
-        raise FailedPrecondition(f"the store in {path} has a format this version does not know: run the one that does")
+        raise FailedPrecondition(
+            f"the store in {path} has a format this version does not know: run a version that supports it"
+        )
     held = _holds_database(path)
     _check_encoding(path)
     if held and not (path / "CURRENT").exists():
         raise Corruption(
-            f"the store in {path} lost its file CURRENT: move the folder away and rebuild this node from its peers"
+            f"the store in {path} lost its file CURRENT: move the directory aside and rebuild this node from its peers"
         )
     return held
 
 
 def _holds_database(path: Path) -> bool:
-    """Whether there is anything a new database would hide. RocksDB makes CURRENT before any log or table."""
+    """Return whether a new database would hide existing data. RocksDB creates CURRENT before any log or table."""
     return any(file.name == "CURRENT" or file.suffix in (".sst", ".log") for file in path.iterdir())
 
 
@@ -112,17 +117,17 @@ def _check_encoding(path: Path) -> None:
     try:
         raw_mode = json.loads(config.read_bytes())["raw_mode"]
     except (ValueError, KeyError, TypeError):
-        config.unlink()  # half-written: rocksdict writes a new one, and the mark vouches for the encoding
+        config.unlink()  # truncated: rocksdict writes a new one, and the marker file proves the encoding
         return
     if raw_mode is not True:
         raise FailedPrecondition(
-            f"the store in {path} was written in another key encoding (raw_mode is off in {_CONFIG}): it is not"
-            " Holdfast's, choose another folder"
+            f"the store in {path} was written in another key encoding (raw_mode is off in {_CONFIG}): it is"
+            " not Holdfast's; choose another directory"
         )
 
 
 def write_mark(path: Path) -> None:
-    """Mark the folder as a store's, durably."""
+    """Write the marker file durably."""
     temporary = path / f"{MARK}.{os.getpid()}"
     with temporary.open("wb") as file:
         file.write(FORMAT)
@@ -133,7 +138,7 @@ def write_mark(path: Path) -> None:
 
 
 def sync_folder(path: Path) -> None:
-    """Make the names in a folder durable."""
+    """Make a directory's entries durable."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

@@ -1,9 +1,10 @@
-"""Where a node's state lives, as one whole: it can be copied while it is in use, and exchanged for a copy that came
-from another node. RocksDB folders in `rocksdb_home.py`; the in-memory twin in `tests/support/` lets the simulator run
-the same logic above.
+"""The location of a node's whole state, which can be copied while in use and replaced by another node's copy.
 
-A copy travels as one stream of bytes: its files in the order of their names, one behind the other. `digest_of_names`
-begins the SHA-256 over all of it, so that names, sizes and contents are covered together.
+`rocksdb_home.py` implements it with RocksDB directories; an in-memory version in `tests/support/` lets the simulator
+run the same consensus code.
+
+A copy is transferred as one byte stream: its files concatenated in name order. `digest_of_names` starts the SHA-256
+over the stream, so that it covers names, sizes and contents.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ if TYPE_CHECKING:
     from hashlib import _Hash
 
 FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
-"""What a file of a copy may be called: a plain name, so that no path can be smuggled in."""
+"""The allowed file names in a copy. They cannot contain a path, which prevents directory traversal."""
 
 Files = tuple[tuple[str, int], ...]
-"""Names and sizes in bytes, in the order of the names."""
+"""File names and sizes in bytes, sorted by name."""
 
 
 class StateCopy(Protocol):
-    """A frozen copy of the state. All methods but `files` may block and may run in another thread, one at a time."""
+    """A point-in-time copy of the state. All methods but `files` may block and run in another thread, serially."""
 
     @property
     def files(self) -> Files:
@@ -34,74 +35,81 @@ class StateCopy(Protocol):
         ...
 
     def read(self, offset: int, size: int) -> bytes:
-        """`size` bytes (fewer at the end) of the stream from `offset` on. Raises StorageFailed."""
+        """Read `size` bytes of the stream at `offset`, or fewer at the end. Raises StorageFailed."""
         ...
 
     def open(self) -> Store:
-        """The copy as a store, to be read and closed by the caller; nothing may be sent of it afterwards, since opening
-        changes its files. Raises Corruption."""
+        """Open the copy as a store, which the caller must close. Raises Corruption.
+
+        Opening changes the files, so the copy must not be sent afterwards.
+        """
         ...
 
     def discard(self) -> None:
-        """Remove the copy. May be called again."""
+        """Remove the copy. Idempotent."""
         ...
 
 
 class Reception(Protocol):
-    """A copy that is being received beside the state. All methods may block and may run in another thread, one at a
-    time. They raise StorageFailed when the disk refuses."""
+    """An incoming copy, stored next to the state.
+
+    All methods may block and run in another thread, one at a time. They raise StorageFailed on a disk error.
+    """
 
     def write(self, data: bytes) -> None:
-        """The next bytes of the stream. Raises NoSpace when all of them will not fit; it is to be discarded then."""
+        """Append bytes of the stream. Raise NoSpace if the copy will not fit; the caller must then discard it."""
         ...
 
     def finish(self) -> bytes:
-        """Everything was written: make it durable. Returns the SHA-256 of names, sizes and contents."""
+        """Sync the complete copy, and return the SHA-256 of its names, sizes and contents."""
         ...
 
     def open(self) -> Store:
-        """The received store, to look into before it is installed; to be closed by the caller. Raises Corruption."""
+        """Open the received store for verification. The caller must close it. Raises Corruption."""
         ...
 
     def discard(self) -> None:
-        """Remove what was received. May be called again."""
+        """Remove the received data. Idempotent."""
         ...
 
 
 class StateHome(Protocol):
-    """The current state's store and the way to replace it. `prepare`, `copy` and `tidy` may run in another thread;
-    nothing else of the home or its store but `get`, `scan`, `write` and `sync` may run meanwhile."""
+    """The current state's store, and the operations that copy and replace it.
+
+    `prepare`, `copy` and `tidy` may run in another thread. Meanwhile, only the store's `get`, `scan`, `write` and
+    `sync` may be called.
+    """
 
     @property
     def store(self) -> Store:
-        """The store in use. Another one after `install`."""
+        """The store in use; `install` replaces it."""
         ...
 
     def prepare(self) -> None:
-        """Do what can be done ahead of `copy`, so that it is quick. Blocks; releases the GIL."""
+        """Do preparatory work, so that `copy` is fast. Blocks; releases the GIL."""
         ...
 
     def copy(self, purpose: str = "copy") -> StateCopy:
-        """A copy of the state as it is now, in the place of an earlier one of the same purpose. Nothing may be written
-        meanwhile. Blocks."""
+        """Copy the state, replacing an earlier copy for the same purpose. Blocks; no write may run meanwhile."""
         ...
 
     def receive(self, files: Files) -> Reception:
-        """Begin to receive a copy; one at a time. What is left of an earlier one is removed."""
+        """Start receiving a copy, and remove the remains of an earlier one. One reception at a time."""
         ...
 
     def stage(self) -> Reception:
-        """A new, empty store beside the state, in the place of an earlier one: to be opened, filled, closed, and then
-        installed or discarded. It does not outlive the process."""
+        """Return a new, empty staging store, replacing an earlier one.
+
+        The caller opens, fills and closes it, and then installs or discards it. It does not survive a restart.
+        """
         ...
 
     def install(self, reception: Reception) -> None:
-        """Put a finished reception in the place of the state, atomically: a crash leaves the one or the other. The
-        store that was in use is closed."""
+        """Close the store and atomically replace it with a finished reception: a crash leaves one of the two."""
         ...
 
     def tidy(self) -> None:
-        """Remove what `install` left over. Blocks."""
+        """Remove the state that `install` replaced. Blocks."""
         ...
 
     def close(self) -> None:
@@ -110,7 +118,7 @@ class StateHome(Protocol):
 
 
 def checked_files(files: Sequence[tuple[str, int]]) -> Files:
-    """The list as a value. Raises ValueError for names that are no plain names, twice there or out of order."""
+    """Return the list as a tuple. Raise ValueError for names that are invalid, duplicated or unsorted."""
     names = [name for name, _ in files]
     if names != sorted(set(names)) or not all(FILE_NAME.fullmatch(name) for name in names):
         raise ValueError("the files of a copy must have plain names, each once and in order")
@@ -118,7 +126,7 @@ def checked_files(files: Sequence[tuple[str, int]]) -> Files:
 
 
 def digest_of_names(files: Files) -> _Hash:
-    """The SHA-256 state to which the stream's bytes are added."""
+    """Return the initial SHA-256 state, to which the stream's bytes are added."""
     state = hashlib.sha256(len(files).to_bytes(8, "big"))
     for name, size in files:
         encoded = name.encode()

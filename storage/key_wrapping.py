@@ -34,7 +34,7 @@ from holdfast.storage.decoding import decode_record
 from holdfast.storage.redacted import Redacted
 
 KEY_BYTES = 32
-"""The length of a root key, of a wrapping key, of each term's key and of the request key."""
+"""The length of a root key, a wrapping key, each term's key and the request key."""
 
 _FORMAT, _LINK_FORMAT, _ROTATED_FORMAT, _SECRETS_LINK_FORMAT = b"\x01", b"\x02", b"\x03", b"\x04"
 _NONCE_BYTES, _TAG_BYTES = 12, 16
@@ -50,16 +50,23 @@ RandomBytes = Callable[[int], bytes]
 
 
 class Header(msgspec.Struct, frozen=True, array_like=True):
-    """key_id: identifies the wrapping key; empty in format 1. recipients: the wrapping key, encrypted to each public
-    key."""
+    """The header of a wrapped keyring.
+
+    key_id: identifies the wrapping key; empty in format 1.
+    recipients: the wrapping key, encrypted to each public key.
+    """
 
     key_id: bytes = b""
     recipients: Mapping[bytes, bytes] = {}
 
 
 class LinkHeader(msgspec.Struct, frozen=True, array_like=True):
-    """owner: the public key of the root key that opens the link. key_id: the wrapping key that was added last. secrets:
-    how many keys the link holds."""
+    """The header of a link.
+
+    owner: the public key of the root key that decrypts the link.
+    key_id: identifies the most recently added wrapping key.
+    secrets: the number of keys in the link.
+    """
 
     owner: bytes
     key_id: bytes
@@ -72,8 +79,11 @@ H = TypeVar("H", Header, LinkHeader)
 class Wrapping(Redacted, frozen=True, kw_only=True):
     """How a keyring was wrapped, so that its successor is wrapped in the same way.
 
-    link, prefix: as stored; the prefix is the format and the header. key: the wrapping key; empty if it is this
-    cluster's root key. origin: empty in format 1. secrets: the keys in the link."""
+    link, prefix: as stored; the prefix is the format and the header.
+    key: the wrapping key; empty if it is this cluster's root key.
+    origin: empty in format 1.
+    secrets: the keys in the link.
+    """
 
     link: bytes = b""
     prefix: bytes = _FORMAT
@@ -82,15 +92,16 @@ class Wrapping(Redacted, frozen=True, kw_only=True):
     secrets: tuple[bytes, ...] = ()
 
     def wrap(self, plaintext: bytes, root_key: bytes, random_bytes: RandomBytes) -> bytes:
-        """The record to store."""
+        """Encrypt an encoded keyring, and return the record to store."""
         return self.link + _encrypt(self.key or root_key, self.prefix, self.origin + plaintext, _PURPOSE, random_bytes)
 
     def rotated(
         self, root_key: bytes, new_root_key: bytes, recipients: Iterable[bytes], random_bytes: RandomBytes
     ) -> Wrapping:
-        """A new wrapping key, which only `new_root_key` and the owners of the public keys in `recipients` can obtain.
+        """Return a wrapping with a new key, which only `new_root_key` and the owners of `recipients` can obtain.
 
-        Raises FailedPrecondition for an invalid public key."""
+        Raise FailedPrecondition for an invalid public key.
+        """
         key = random_bytes(KEY_BYTES)
         key_id = public_key(key)
         try:
@@ -111,23 +122,23 @@ class Wrapping(Redacted, frozen=True, kw_only=True):
 
 
 def public_key(root_key: bytes) -> bytes:
-    """The public key to which wrapping keys are encrypted for the cluster that has this root key."""
+    """Return the public key to which wrapping keys are encrypted for the cluster that has this root key."""
     return _private_key(root_key).public_key().public_bytes_raw()
 
 
 def link(root_key: bytes, shared_key: bytes, random_bytes: RandomBytes) -> bytes:
-    """The link to a keyring that is wrapped under another cluster's root key."""
+    """Return the link to a keyring that is wrapped under another cluster's root key."""
     return _encrypt(root_key, _LINK_FORMAT, shared_key, _LINK_PURPOSE, random_bytes)
 
 
 def link_secrets(root_key: bytes, secrets: Sequence[bytes], key_id: bytes, random_bytes: RandomBytes) -> bytes:
-    """A link that holds several keys. key_id: of the keyring that it is made for."""
+    """Return a link that holds several keys, for the keyring with the wrapping key `key_id`."""
     prefix = _prefix(_SECRETS_LINK_FORMAT, LinkHeader(public_key(root_key), key_id, len(secrets)))
     return _encrypt(root_key, prefix, b"".join(secrets), _LINK_PURPOSE, random_bytes)
 
 
 def open_link(stored_link: bytes, root_keys: Sequence[bytes]) -> tuple[bytes, ...]:
-    """The keys in a link; none if it is empty. Raises Corruption if none of `root_keys` opens it."""
+    """Return the keys in a link, which may be empty. Raise Corruption if none of `root_keys` decrypts it."""
     if not stored_link:
         return ()
     prefix_bytes = 1 if stored_link[:1] == _LINK_FORMAT else _parse(stored_link, LinkHeader)[1]
@@ -136,16 +147,14 @@ def open_link(stored_link: bytes, root_keys: Sequence[bytes]) -> tuple[bytes, ..
 
 
 def unwrap(blob: bytes, root_key: bytes, known: Sequence[bytes] = ()) -> tuple[bytes, Wrapping]:
-    """The encoded keyring in a stored record. known: further keys to try, for a record from earlier.
-
-    Raises Corruption."""
+    """Decrypt a stored keyring record. `known` lists more keys to try, for an older record. Raises Corruption."""
     stored_link, wrapped = split_link(blob)
     if len(wrapped) < 1 + _NONCE_BYTES + _TAG_BYTES:
         raise Corruption(
-            f"the stored keyring is cut short at {len(wrapped)} bytes: restore it from a peer or a snapshot"
+            f"the stored keyring is truncated at {len(wrapped)} bytes: restore it from a peer or a snapshot"
         )
     if wrapped[:1] not in (_FORMAT, _ROTATED_FORMAT):
-        raise Corruption(f"the stored keyring has the unknown format {wrapped[0]}: run a version that knows it")
+        raise Corruption(f"the stored keyring has the unknown format {wrapped[0]}: run a version that supports it")
     secrets = open_link(stored_link, (root_key, *known))
     held = (*secrets, root_key, *known)
     if wrapped[:1] == _FORMAT:
@@ -155,7 +164,9 @@ def unwrap(blob: bytes, root_key: bytes, known: Sequence[bytes] = ()) -> tuple[b
     received = _received_keys(header, held)
     key, plaintext = _decrypt((*held, *received), wrapped, prefix_bytes, _PURPOSE)
     origin = plaintext[:KEY_BYTES]
-    if key not in held and not any(hmac.compare_digest(origin, one) for own in held for one in (own, _origin(own))):
+    if key not in held and not any(
+        hmac.compare_digest(origin, candidate) for own in held for candidate in (own, _origin(own))
+    ):
         raise _does_not_open()
     wrapping = Wrapping(link=stored_link, prefix=wrapped[:prefix_bytes], key=key, origin=origin, secrets=secrets)
     return plaintext[KEY_BYTES:], wrapping
@@ -165,7 +176,7 @@ def unwrap(blob: bytes, root_key: bytes, known: Sequence[bytes] = ()) -> tuple[b
 
 
 def split_link(blob: bytes) -> tuple[bytes, bytes]:
-    """The link of a stored keyring, empty where it has none, and the keyring as all clusters have it."""
+    """Split a stored keyring into its link, which may be empty, and the part that all clusters share."""
     end = _LINK_BYTES if blob[:1] == _LINK_FORMAT else 0
     if blob[:1] == _SECRETS_LINK_FORMAT:
         header, prefix_bytes = _parse(blob, LinkHeader)
@@ -174,17 +185,17 @@ def split_link(blob: bytes) -> tuple[bytes, bytes]:
 
 
 def link_header(stored_link: bytes) -> LinkHeader | None:
-    """The header of a link; None if it has none."""
+    """Return a link's header, or None if it has none."""
     return _parse(stored_link, LinkHeader)[0] if stored_link[:1] == _SECRETS_LINK_FORMAT else None
 
 
 def header_of(wrapped: bytes) -> Header:
-    """The header of a wrapped keyring."""
+    """Return the header of a wrapped keyring."""
     return _parse(wrapped, Header)[0] if wrapped[:1] == _ROTATED_FORMAT else Header()
 
 
 def can_open(wrapped: bytes, *, stored: bytes, own_public_key: bytes) -> bool:
-    """Whether the cluster that stores the keyring record `stored` will be able to open its successor `wrapped`."""
+    """Return whether the cluster that stores the keyring record `stored` can decrypt its successor `wrapped`."""
     header = header_of(wrapped)
     stored_link, current = split_link(stored)
     linked = link_header(stored_link)
@@ -201,7 +212,7 @@ def _prefix(format_byte: bytes, header: Header | LinkHeader) -> bytes:
 
 
 def _parse(blob: bytes, kind: type[H]) -> tuple[H, int]:
-    """The header, and the offset of what follows it. Raises Corruption."""
+    """Return the header and the offset after it. Raises Corruption."""
     end = _LENGTH_END + int.from_bytes(blob[1:_LENGTH_END], "big")
     return decode_record(blob[_LENGTH_END:end], kind, "the header of the stored keyring"), end
 
@@ -213,7 +224,7 @@ def _encrypt(key: bytes, prefix: bytes, plaintext: bytes, purpose: bytes, random
 
 
 def _decrypt(keys: Iterable[bytes], blob: bytes, prefix_bytes: int, purpose: bytes) -> tuple[bytes, bytes]:
-    """The key that opens a box, and the plaintext. Raises Corruption."""
+    """Return the first key that decrypts a box, and the plaintext. Raises Corruption."""
     end = prefix_bytes + _NONCE_BYTES
     if len(blob) >= end + _TAG_BYTES:
         for key in keys:
@@ -223,7 +234,7 @@ def _decrypt(keys: Iterable[bytes], blob: bytes, prefix_bytes: int, purpose: byt
 
 
 def _received_keys(header: Header, root_keys: Iterable[bytes]) -> list[bytes]:
-    """What the header encrypts to any of the root keys."""
+    """Return the wrapping keys that the header encrypts to any of the root keys."""
     received = []
     for root_key in root_keys:
         if (encrypted := header.recipients.get(public_key(root_key))) is not None:
@@ -248,6 +259,6 @@ def _cipher(key: bytes) -> AESGCM:
 
 def _does_not_open() -> Corruption:
     return Corruption(
-        "the stored keyring does not open: either the root key is another one (check that the shares belong to"
-        " this cluster) or the stored bytes were changed (restore them from a peer or a snapshot)"
+        "the stored keyring cannot be decrypted: either the root key is wrong (check that the shares belong"
+        " to this cluster) or the stored bytes were changed (restore them from a peer or a snapshot)"
     )

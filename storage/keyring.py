@@ -1,20 +1,18 @@
-"""The keys of a cluster's data: one AES-256 key per key term, the name key, the request key. All of it travels and is
-stored only wrapped under the root key.
+"""The keyring: one AES-256 data key per key term, the name key and the request key. It is only stored or sent wrapped.
 
-The active term encrypts new values; the others still decrypt old ones. The name key is never rotated: it decides where
-a record is, so a new one would move every record. The request key hides request ids. `installed_ms` says when a
-term came (Unix time in milliseconds, by the clock of the node that made it), for display and for rotation by age.
+The active term encrypts new values, and older terms still decrypt old ones. The name key is never rotated, because it
+determines each record's storage key. The request key hides request ids. `installed_ms` records when each term was
+created (Unix time in milliseconds, on the creating node's clock), for display and for rotation by age.
+`key_wrapping.py` defines the stored format.
 
-`key_wrapping.py` has the stored form.
-
-A cluster may hold records whose keys its primary has dropped, or never had. Those keys come from retained keyrings
-(`cluster/seal/retained_keyrings.py`); they only decrypt, and are never wrapped with the others. Two clusters may give
-one term number to different keys, so a term only narrows the search: the key of a record is the one that authenticates
+A cluster may hold records whose keys its primary has dropped or never had. Those keys come from retained keyrings
+(`cluster/seal/retained_keyrings.py`); they only decrypt, and are never wrapped with the others. Two clusters may use
+the same term number for different keys, so a term only narrows the search: a record's key is the one that authenticates
 it.
 
-Wiping memory is best effort. `close` drops the cipher objects and the key bytes, after which nothing here refers to
-them; CPython frees them at once, but neither it nor the cryptography library overwrites every copy, and a core dump or
-a swapped page may hold some. Nodes should run with swap off or encrypted and core dumps off.
+Wiping memory is best effort. `close` drops all references to ciphers and keys, and CPython frees them immediately, but
+neither it nor the cryptography library overwrites every copy, so a core dump or a swapped page may contain keys. Run
+nodes with core dumps disabled, and with swap disabled or encrypted.
 """
 
 from __future__ import annotations
@@ -46,7 +44,9 @@ _UNDER_ROOT_KEY = Wrapping()
 
 
 class _Keys(Redacted, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """oldest_token_term: batch tokens of earlier terms are invalid. Set only at feature level 2, and omitted if 0."""
+    """The encoded keyring. Batch tokens of terms below `oldest_token_term` are invalid; that field is set only at
+    feature level 2, and omitted if 0.
+    """
 
     active: int
     terms: Mapping[int, bytes]
@@ -78,9 +78,9 @@ class UnknownTerm(Corruption):
 
 
 class Keyring:
-    """The keys of the cluster's data, and the ciphers made of them. After `close` every use raises Sealed.
+    """The cluster's data keys and their ciphers. After `close`, every use raises Sealed.
 
-    Whoever made it closes it; a Barrier closes the keyring it was given.
+    The creator closes it, except that a Barrier closes the keyring that it was given.
     """
 
     __slots__ = ("_ciphers", "_keys", "_names", "_retained", "_retained_wrapping_keys", "_wrapping")
@@ -97,7 +97,7 @@ class Keyring:
 
     @classmethod
     def generate(cls, random_bytes: Callable[[int], bytes], *, now_ms: int = 0) -> Keyring:
-        """A new keyring with key term 1. `random_bytes` must be cryptographically secure. now_ms: 0 when not known."""
+        """Generate a keyring with key term 1. `random_bytes` must be cryptographically secure; `now_ms` may be 0."""
         return cls(
             _Keys(
                 active=1,
@@ -111,10 +111,10 @@ class Keyring:
     def rotated(
         self, random_bytes: Callable[[int], bytes], *, now_ms: int = 0, revoke_batch_tokens: bool = False
     ) -> Keyring:
-        """A keyring with one more term, which is active. This one stays as it is. revoke_batch_tokens: invalidate the
-        batch tokens of all earlier terms; only at feature level 2.
+        """Return a copy with a new active term. Raise FailedPrecondition at TERMS_MAX terms.
 
-        Raises FailedPrecondition at TERMS_MAX terms."""
+        revoke_batch_tokens: invalidate the batch tokens of all earlier terms; only at feature level 2.
+        """
         keys = self._open()
         if len(keys.terms) >= TERMS_MAX:
             raise FailedPrecondition(f"the keyring holds {TERMS_MAX} key terms, the most allowed: re-encrypt old data")
@@ -132,8 +132,7 @@ class Keyring:
         )
 
     def without(self, terms: Collection[int]) -> Keyring:
-        """A keyring that lacks these terms; never the active one. This one stays as it is. Whoever drops a term must
-        know that nothing is encrypted under it any more."""
+        """Return a copy without these inactive terms. The caller must know that no record uses them."""
         keys = self._open()
         assert keys.active not in terms, "the active term is never dropped"
         return Keyring(
@@ -157,13 +156,15 @@ class Keyring:
         return self._wrapping.secrets
 
     def shared_key(self, root_key: bytes) -> bytes:
-        """The key that it is wrapped under in every cluster that has it; `root_key` is this one's."""
+        """Return the wrapping key that all replicating clusters share, given this cluster's root key."""
         self._open()
         return self._wrapping.key or root_key
 
     def export_keys(self, root_key: bytes, random_bytes: Callable[[int], bytes]) -> bytes:
-        """What a new secondary needs besides `shared_key`, as a link under that key: the origin, and the wrapping keys
-        of the retained keyrings. Empty if the root key was never rotated."""
+        """Return the keys that a new secondary needs besides `shared_key`, as a link under that key.
+
+        They are the origin and the wrapping keys of the retained keyrings. Empty if the root key was never rotated.
+        """
         shared_key = self.shared_key(root_key)
         if not self._wrapping.origin:
             return b""
@@ -171,13 +172,13 @@ class Keyring:
         return key_wrapping.link_secrets(shared_key, keys, b"", random_bytes)
 
     def wrap(self, root_key: bytes, random_bytes: Callable[[int], bytes] = secrets.token_bytes) -> bytes:
-        """The keyring as it is stored by the cluster with this root key of 32 bytes."""
+        """Return the keyring's stored form for the cluster with this 32-byte root key."""
         return self._wrapping.wrap(self._open().encode(), root_key, random_bytes)
 
     def rewrap(
         self, root_key: bytes, new_root_key: bytes, recipients: Iterable[bytes], random_bytes: Callable[[int], bytes]
     ) -> bytes:
-        """As `wrap`, for a root key rotation: see `Wrapping.rotated`."""
+        """Return the keyring's stored form after a root key rotation (see `Wrapping.rotated`)."""
         plaintext = self._open().encode()
         wrapping = self._wrapping.rotated(root_key, new_root_key, recipients, random_bytes)
         return wrapping.wrap(plaintext, new_root_key, random_bytes)
@@ -186,12 +187,15 @@ class Keyring:
     def unwrap(
         cls, blob: bytes, root_key: bytes, retained: Iterable[bytes] = (), known: Sequence[bytes] = ()
     ) -> Keyring:
-        """The keyring in `blob`. Raises Corruption when it does not open: AES-GCM cannot distinguish a changed blob
-        from a wrong root key, and the message says both.
+        """Decrypt the keyring in `blob`.
 
-        retained: wrapped keyrings whose keys also decrypt. One that does not open, or belongs to other data, adds no
-        key; a record that needed it is reported when it is read.
-        known: the `linked_keys` of the current keyring, if `blob` may be from before a root key rotation."""
+        Raise Corruption on failure. AES-GCM cannot distinguish a changed blob from a wrong root key, so the message
+        names both.
+
+        retained: wrapped keyrings whose keys also decrypt. One that cannot be decrypted, or belongs to other data, adds
+            no key; a record that needs it is reported when it is read.
+        known: the `linked_keys` of the current keyring, if `blob` may be from before a root key rotation.
+        """
         keyring = cls._unwrap(blob, root_key, known)
         for wrapped in retained:
             try:
@@ -220,7 +224,7 @@ class Keyring:
         except MALFORMED:
             keys = None
         if keys is None or not keys.well_formed():
-            raise Corruption("the stored keyring opens and is not a keyring: run the version that wrote it")
+            raise Corruption("the decrypted keyring record is not a valid keyring: run the version that wrote it")
         return cls(keys, wrapping)
 
     @property
@@ -239,31 +243,32 @@ class Keyring:
         return tuple(sorted(self._open().terms))
 
     def installed_ms(self, term: int) -> int:
-        """When a term came, as Unix time in milliseconds; 0 when that is not known."""
+        """Return when a term was created, as Unix time in milliseconds, or 0 if that is unknown."""
         return self._open().installed_ms.get(term, 0)
 
     def succeeds(self, earlier: Keyring) -> bool:
-        """Whether this keyring can take the place of `earlier` under one tree of names."""
+        """Return whether this keyring can replace `earlier`: both have the same name key and request key."""
         ours, theirs = self._open(), earlier._open()
         return hmac.compare_digest(ours.name_key, theirs.name_key) and hmac.compare_digest(
             ours.request_key, theirs.request_key
         )
 
     def covers(self, earlier: Keyring) -> bool:
-        """Whether this keyring opens everything that `earlier` opens."""
+        """Return whether this keyring decrypts everything that `earlier` decrypts."""
         needed = [*earlier._open().terms.items()]
         needed += [(term, key) for term, keys in earlier._retained.items() for key in keys]
         return self.succeeds(earlier) and all(self._has(term, key) for term, key in needed)
 
     def retained_ciphers(self, term: int) -> Iterable[AESGCM]:
-        """The ciphers of a term's retained keys. Do not keep them: `close` must be able to release them."""
+        """Return the ciphers of a term's retained keys. Do not retain them: `close` must be able to release them."""
         self._open()
         return self._retained.get(term, {}).values()
 
     def cipher(self, term: int) -> AESGCM:
-        """The value cipher of a term. Do not keep it: `close` must be able to release it.
+        """Return a term's value cipher. Do not retain it: `close` must be able to release it.
 
-        Raises UnknownTerm when the keyring has no such term."""
+        Raise UnknownTerm if the keyring has no such term.
+        """
         cipher = self._ciphers.get(term)
         if cipher is None:
             key = self._open().terms.get(term)
@@ -276,17 +281,17 @@ class Keyring:
         return cipher
 
     def name_cipher(self) -> AESSIV:
-        """The cipher of names. Do not keep it: `close` must be able to release it."""
+        """Return the cipher for names. Do not retain it: `close` must be able to release it."""
         if self._names is None:
             raise _sealed()
         return self._names
 
     def request_key(self, material: bytes) -> bytes:
-        """A keyed hash (HMAC-SHA-256, cut to 16 bytes) that stands for a request id in the state machine."""
+        """Return the keyed hash (HMAC-SHA-256, truncated to 16 bytes) of a request id, for the state machine."""
         return hmac.digest(self._open().request_key, material, "sha256")[:REQUEST_KEY_BYTES]
 
     def close(self) -> None:
-        """Drop the keys and the ciphers. May be called again."""
+        """Drop the keys and the ciphers. Idempotent."""
         self._keys = None
         self._names = None
         self._wrapping = Wrapping(link=self._wrapping.link)
@@ -313,4 +318,4 @@ def _stamp(term: int, now_ms: int) -> dict[int, int]:
 
 
 def _sealed() -> Sealed:
-    return Sealed("this node holds no keys: unseal it, or ask another node")
+    return Sealed("this node is sealed: unseal it, or use another node")

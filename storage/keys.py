@@ -1,10 +1,10 @@
-"""The form of physical keys, which both sides know: a class byte, then segments. No cryptography in here.
+"""The format of physical (storage) keys: a class byte, then segments. This module does no cryptography.
 
     key     = class segment*
     class   = "c" (cluster: never leaves the cluster) | "s" (shared) | "l" (local)
     segment = length (2 bytes, big-endian) ciphertext (`length` bytes)
 
-A path's key is a prefix of the keys below it, so that listing is a seek-and-skip scan.
+A path's key is a prefix of the keys below it, so listing is a seek-and-skip scan.
 """
 
 from __future__ import annotations
@@ -19,16 +19,17 @@ KEY_BYTES_MAX = 4000
 
 
 CLEAR_SEGMENT_BYTES_MAX = 16
-"""The longest segment that is a readable name, in bytes. An encrypted segment is always longer: its first 16 bytes are
-the synthetic IV (RFC 5297). So the two can never be taken for each other, and the readable ones sort first."""
+"""The longest plaintext segment, in bytes. An encrypted segment is always longer, because it starts with a 16-byte
+synthetic IV (RFC 5297). The two therefore cannot be confused, and plaintext segments sort first.
+"""
 
 
 CLEAR_NAMES_START, CLEAR_NAMES_END = b"c\x00\x01", b"c" + (CLEAR_SEGMENT_BYTES_MAX + 1).to_bytes(2, "big")
-"""The range of the cluster records under readable names: what a sealed node needs, the seal and the keyring."""
+"""The key range of the cluster records with plaintext names, which a sealed node needs: the seal and the keyring."""
 
 
 class KeyClass(bytes, enum.Enum):
-    """Where a key's record may travel."""
+    """The replication scope of a record."""
 
     CLUSTER = b"c"
     SHARED = b"s"
@@ -36,16 +37,17 @@ class KeyClass(bytes, enum.Enum):
 
 
 def frame(ciphertext: bytes) -> bytes:
-    """One segment in its stored form."""
+    """Return a segment with its length prefix."""
     if not 0 < len(ciphertext) <= SEGMENT_BYTES_MAX:
         raise ValueError(f"segment of {len(ciphertext)} bytes; 1 to {SEGMENT_BYTES_MAX} allowed")
     return len(ciphertext).to_bytes(2, "big") + ciphertext
 
 
 def cluster_key(name: str) -> bytes:
-    """The key of a cluster record whose name is no secret ("keyring", "seal/shamir") and is needed while sealed.
+    """Return the key of a cluster record with a plaintext name ("keyring", "seal/shamir"), for use while sealed.
 
-    Raises ValueError when the name is longer than CLEAR_SEGMENT_BYTES_MAX."""
+    Raise ValueError if the name is longer than CLEAR_SEGMENT_BYTES_MAX.
+    """
     clear = name.encode()
     if len(clear) > CLEAR_SEGMENT_BYTES_MAX:
         raise ValueError(f"a cluster record's name has {len(clear)} bytes; at most {CLEAR_SEGMENT_BYTES_MAX} allowed")
@@ -53,9 +55,7 @@ def cluster_key(name: str) -> bytes:
 
 
 def segment_at(key: bytes, offset: int) -> bytes:
-    """The framed segment (length and ciphertext) that begins at `offset` of a key.
-
-    Raises ValueError when the key is too short for the length it names."""
+    """Return the framed segment (length and ciphertext) at `offset` in a key. Raise ValueError if it is truncated."""
     end = offset + 2 + int.from_bytes(key[offset : offset + 2], "big")
     if len(key) < offset + 3 or len(key) < end:
         raise ValueError("truncated segment in a physical key")
@@ -63,6 +63,6 @@ def segment_at(key: bytes, offset: int) -> bytes:
 
 
 def successor(prefix: bytes) -> bytes | None:
-    """The smallest byte string greater than every string that begins with `prefix`; None when there is none."""
+    """Return the smallest byte string above all strings that start with `prefix`, or None if there is none."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else None

@@ -1,7 +1,6 @@
-"""Listing without a key: which encrypted segments stand directly below a prefix (law 2).
+"""Lists the encrypted segments directly below a prefix, without any encryption key (law 2).
 
-A segment's frame begins with its length, so no segment is a prefix of another, and everything below a child lies in one
-range that a seek jumps over.
+Segments are length-prefixed, so none is a prefix of another, and one seek skips a child's whole subtree.
 """
 
 from __future__ import annotations
@@ -14,21 +13,23 @@ Child = tuple[bytes, bool, bool]
 """A framed segment; whether it has a record itself; whether there are keys below it."""
 
 _AHEAD_MIN = 2
-"""How many keys are read at first: a child's own and one below it."""
+"""The initial read-ahead: a child's own key and one key below it."""
 
 
 def children(store: Store, base: bytes, prefix: bytes, after: bytes, limit: int) -> list[Child]:
-    """Up to `limit` children of `prefix` that sort after the framed segment `after` (b"" for the first), in key order.
+    """Return up to `limit` children of `prefix`, in key order, after the framed segment `after` (b"" to start).
 
-    base: the prefix of the table in the store that holds the records, e.g. b"d"; `prefix` is a physical key, not empty.
-    Takes more keys at once the longer it meets nothing below a child, and jumps over that with one seek. Raises
-    Corruption for a key that is not made of segments.
+    base: the store's prefix for the table of records, such as b"d".
+    prefix: a non-empty physical key.
+
+    The read-ahead grows while children have no subtrees, and each subtree is skipped with one seek. Raise Corruption
+    for a key that does not consist of segments.
     """
     if not prefix:
-        raise ValueError("a prefix has a class byte at least")
+        raise ValueError("a prefix must contain at least a class byte")
     parent = base + prefix
     at, end = len(parent), successor(parent)
-    found: list[Child] = []
+    listed: list[Child] = []
     cursor = successor(parent + after) if after else parent + b"\x00"
     ahead = _AHEAD_MIN
     while cursor is not None:
@@ -36,23 +37,23 @@ def children(store: Store, base: bytes, prefix: bytes, after: bytes, limit: int)
         cursor = keys[-1] + b"\x00" if len(keys) == ahead else None
         for key in keys:
             size = len(key) - at - 2
-            if size > 0 and key[at] << 8 | key[at + 1] == size:  # as nearly all are: the segment ends the key
-                if len(found) >= limit:
-                    return found
-                found.append((key[at:], True, False))
+            if size > 0 and key[at] << 8 | key[at + 1] == size:  # the common case: the segment ends the key
+                if len(listed) >= limit:
+                    return listed
+                listed.append((key[at:], True, False))
                 continue
-            # Something below a child: of the one before, whose own key comes first, or of one without a record.
+            # A descendant of the previous child, whose own key sorts first, or of a child without a record.
             segment = _segment_at(key, at)
-            if found and found[-1][0] == segment:
-                found[-1] = segment, True, True
-            elif len(found) < limit:
-                found.append((segment, False, True))
-            if len(found) >= limit:
-                return found
+            if listed and listed[-1][0] == segment:
+                listed[-1] = segment, True, True
+            elif len(listed) < limit:
+                listed.append((segment, False, True))
+            if len(listed) >= limit:
+                return listed
             cursor, ahead = successor(parent + segment), _AHEAD_MIN // 2
             break
-        ahead = max(1, min(2 * ahead, limit - len(found) + 1))
-    return found
+        ahead = max(1, min(2 * ahead, limit - len(listed) + 1))
+    return listed
 
 
 def _segment_at(key: bytes, offset: int) -> bytes:

@@ -1,4 +1,4 @@
-"""The form of logical storage paths: a class, then names, separated by "/". Nothing encrypted, nothing stored.
+"""Validation of logical storage paths: a class, then names, separated by "/".
 
 path = ("cluster" | "shared" | "local") ("/" name)*
 """
@@ -22,9 +22,9 @@ def check_name(name: str) -> None:
     if not name:
         raise InvalidArgument("a path has an empty segment: remove the doubled, leading or trailing '/'", field="path")
     if name in (".", ".."):
-        raise InvalidArgument("a path has the segment '.' or '..': write the whole path", field="path")
+        raise InvalidArgument("a path has the segment '.' or '..': use the full path without them", field="path")
     if "/" in name:
-        raise InvalidArgument("a name has a '/': name one segment at a time", field="path")
+        raise InvalidArgument("a name contains '/': specify a single path segment", field="path")
     try:
         size = len(name.encode())
     except UnicodeEncodeError:
@@ -37,17 +37,17 @@ def check_name(name: str) -> None:
 
 
 def names_of(path: str) -> list[str]:
-    """The names in a path, checked. Raises InvalidArgument as `check_name`."""
+    """Return the validated names in a path. Raises InvalidArgument like `check_name`."""
     names = path.split("/")
     plain = len(path) <= NAME_BYTES_MAX and path.isascii() and path.isprintable()
-    if not plain or "" in names or "." in names or ".." in names:  # most are plain, and then this is all
+    if not plain or "" in names or "." in names or ".." in names:  # most paths pass this fast check
         for name in names:
             check_name(name)
     return names
 
 
 def split(path: str) -> tuple[KeyClass, Sequence[str]]:
-    """The class and the checked names of a path. Raises InvalidArgument."""
+    """Return the class and the validated names of a path. Raises InvalidArgument."""
     first, _, rest = path.partition("/")
     key_class = _CLASSES.get(first)
     if key_class is None:

@@ -1,4 +1,4 @@
-"""Records that hold secrets: printing one, as a log or a traceback may, shows its class and nothing else."""
+"""A base class for structs that hold secrets. Their repr, as in a log or a traceback, shows only the class name."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 
 
 class Redacted(msgspec.Struct, frozen=True):
-    """The base of such a record, in place of `msgspec.Struct`."""
+    """Use in place of `msgspec.Struct` for a struct that holds a secret."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__}>"

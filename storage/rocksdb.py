@@ -1,23 +1,23 @@
-"""The RocksDB store: the only module that touches rocksdict, and the place of what it demands (0.3.29, RocksDB 9.8.4).
+"""The RocksDB store. Only this module uses rocksdict (0.3.29, RocksDB 9.8.4), and it works around these behaviours:
 
-- `put`, `write`, `get` and iteration hold the GIL, a synced write through its whole fsync. Therefore writes go out
-  unsynced and `sync` calls `flush_wal(True)`, which releases the GIL, in whatever thread the caller likes.
-- Iterators end silently at corruption until `status()` is asked. It is, at the end of every scan and every seek;
-  `items()`, `keys()` and `values()` never ask, and only keys are read so, where another iterator is asked afterwards.
-- A live iterator keeps the folder locked after `close()` and reads freed state. `close` drops them first.
-- An iterator's upper bound lives in the ReadOptions that it was made with, and dangles when they go: a scan then ends
-  wherever freed memory says. They are kept as long as the iterator.
-- A database that is there is opened with the options of its own file, whatever is given, unless they are given for its
-  column family too. That file knows no filter, so that every read of an absent key went to the disk after a restart.
-- An ill-formed `delete_range` fails and leaves the database refusing everything after it. It never gets there.
-- Some damage to the log is replayed as a shorter log, or for ever: `wal.py` looks before RocksDB does.
-- Errors are bare Exceptions with RocksDB's status as text. This module alone reads that text.
+- `put`, `write`, `get` and iteration hold the GIL, and a synced write holds it through the fsync. Writes are therefore
+  unsynced, and `sync` calls `flush_wal(True)`, which releases the GIL, from any thread.
+- Iterators end silently at corruption unless `status()` is called, so it is called after every scan and seek.
+  `items()`, `keys()` and `values()` never call it; only `keys()` is used, followed by a check with another iterator.
+- A live iterator keeps the directory locked after `close()` and reads freed memory, so `close` drops iterators first.
+- An iterator's upper bound is stored in its ReadOptions and dangles once they are freed, which ends a scan at an
+  arbitrary key. The options are therefore kept alive with the iterator.
+- An existing database uses the options in its own file unless options are also passed for its column family. That file
+  has no Bloom filter, so after a restart every read of a missing key would go to the disk.
+- An invalid `delete_range` fails and makes the database reject all further operations, so it is never passed on.
+- Some damage to the write-ahead log is replayed as a shorter log, or loops forever. `wal.py` checks for it first.
+- Errors are plain Exceptions with RocksDB's status as text. Only this module parses that text.
 
-Recovery mode. A machine that loses power may keep half of the last record of the write-ahead log: that record was not
-synced, and start-up drops it. A record inside the log that fails its checksum may have been acknowledged: start-up
-refuses. That is `tolerate_corrupted_tail_records`; RocksDB's default, `point_in_time`, would quietly forget everything
-behind the damage. The price is a refusal also where a file system leaves a hole of zeros in an unsynced tail; the node
-is then rebuilt from its peers.
+Recovery mode. After a power loss, the last record of the write-ahead log may be incomplete; it was not synced, so
+startup drops it. A record inside the log that fails its checksum may have been acknowledged, so startup fails. This is
+`tolerate_corrupted_tail_records`; RocksDB's default, `point_in_time`, would silently drop everything after the damage.
+The cost is that startup also fails if the file system leaves a hole of zeros in an unsynced tail; the node is then
+rebuilt from its peers.
 """
 
 from __future__ import annotations
@@ -48,26 +48,27 @@ from holdfast.storage import folder, wal
 from holdfast.storage.store import check_key, check_write
 
 WRITE_BUFFER_BYTES = 16 * 1024 * 1024
-"""The memtable's size: what a store may hold in memory before it writes a table, twice over while it does."""
+"""The memtable size. A store holds up to twice this in memory while it flushes a memtable."""
 
 BLOCK_CACHE_BYTES = 8 * 1024 * 1024
 """The block cache, index and filter blocks included. The operating system's page cache does the rest."""
 
 METADATA_BLOCK_BYTES = 4096
-"""Indexes and filters are cut into blocks of this size. Whole, those of a large table fit into no shard of the
-cache, and every read reads them again: a read would cost what the store is large."""
+"""Indexes and filters are partitioned into blocks of this size. Unpartitioned, those of a large table fit in no cache
+shard and are reread on every read, so the cost of a read would grow with the store.
+"""
 
 INDEX_RESTART_INTERVAL = 16
-"""One key of so many stands whole in an index, the others as what differs from the one before. Most of a key is its
-folder's, so that indexes take a tenth of what they would, and stay in the cache: a read takes one block of the disk and
-not three when there are a million secrets."""
+"""An index stores one key in this many in full, and delta-encodes the others. Most of a key is its parent's prefix, so
+indexes shrink to a tenth and stay cached: with a million secrets, a read needs one disk block instead of three.
+"""
 
 _LEFT_OPEN: list[Rdict] = []
-"""Databases whose folder was taken away under them; see `RocksStore.check_folder`."""
+"""Databases whose directory was removed or replaced; see `RocksStore.check_folder`."""
 
 
 class RocksStore:
-    """A Store in a folder. Opened by `open`; `sync` may run in another thread, everything else in one."""
+    """A Store in a directory, created with `open`. Only `sync` and `flush` may run in another thread."""
 
     def __init__(self, database: Rdict, path: Path, lock: BinaryIO) -> None:
         """Use `open`."""
@@ -81,10 +82,11 @@ class RocksStore:
 
     @classmethod
     def open(cls, path: Path) -> RocksStore:
-        """Open the store in a folder, or make one there. Blocks while it reads what is left of the log.
+        """Open or create the store in a directory. Blocks while the write-ahead log is replayed.
 
-        Raises FailedPrecondition when another process has it open or the folder is not ours, Corruption when its files
-        are damaged, StorageFailed when the disk refuses."""
+        Raises FailedPrecondition if another process has it open or the directory is not ours, Corruption if its files
+        are damaged, and StorageFailed on a disk error.
+        """
         held, lock = folder.prepare(path)
         try:
             wal.check_logs(path)
@@ -99,7 +101,6 @@ class RocksStore:
         return cls(database, path, lock)
 
     def get(self, key: bytes) -> bytes | None:
-        """See Store."""
         if self._closed or self._sync_failed:
             self._check_usable()
         check_key(key)
@@ -110,7 +111,6 @@ class RocksStore:
         return value
 
     def get_all(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """See Store."""
         self._check_usable()
         for key in keys:
             check_key(key)
@@ -121,27 +121,24 @@ class RocksStore:
         return list(values)
 
     def scan(self, start: bytes, end: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """See Store."""
         scan = _Scan(self._path, *self._iterator(start, end))
         self._scans.add(scan)
         return _entries(scan)
 
     def keys(self, start: bytes, end: bytes | None, limit: int) -> list[bytes]:
-        """See Store. What makes these in rocksdict ends silently at damage: another iterator is asked whether there is
-        more."""
+        """Return up to `limit` keys. rocksdict's key iterator ends silently at damage, so a seek verifies the end."""
         self._check_usable()
         options = _until(end)
         try:
-            every: Any = self._database.keys(from_key=start, read_opt=options)
-            found: list[bytes] = list(islice(every, limit))
+            iterator: Any = self._database.keys(from_key=start, read_opt=options)
+            keys: list[bytes] = list(islice(iterator, limit))
         except Exception as error:
             raise _error(self._path, error) from error
-        if len(found) < limit and self.seek(found[-1] + b"\x00" if found else start, end) is not None:
-            raise _error(self._path, Exception("Corruption: keys were passed over"))
-        return found
+        if len(keys) < limit and self.seek(keys[-1] + b"\x00" if keys else start, end) is not None:
+            raise _error(self._path, Exception("Corruption: keys were skipped"))
+        return keys
 
     def seek(self, start: bytes, end: bytes | None = None) -> tuple[bytes, bytes] | None:
-        """See Store."""
         iterator, _options = self._iterator(start, end)
         try:
             if iterator.valid():
@@ -152,7 +149,6 @@ class RocksStore:
         return None
 
     def write(self, puts: Sequence[tuple[bytes, bytes]], deletes: Sequence[bytes] = ()) -> None:
-        """See Store."""
         self._check_usable()
         check_write(puts, deletes)
         batch = WriteBatch(raw_mode=True)
@@ -166,7 +162,6 @@ class RocksStore:
             raise _error(self._path, error) from error
 
     def delete_range(self, start: bytes, end: bytes) -> None:
-        """See Store."""
         self._check_usable()
         if start >= end:
             return
@@ -176,8 +171,9 @@ class RocksStore:
             raise _error(self._path, error) from error
 
     def sync(self) -> None:
-        """See Store. After a failure the store refuses everything: the kernel may have dropped the unwritten pages, so
-        that a second fsync would succeed without having written them."""
+        """Make all writes durable. After a failure the store rejects every operation, because the kernel may have
+        dropped the dirty pages, and a second fsync would then succeed without writing them.
+        """
         self._check_usable()
         self.check_folder()
         try:
@@ -196,7 +192,7 @@ class RocksStore:
             raise _error(self._path, error) from error
 
     def checkpoint(self, path: str) -> None:
-        """See Store. Writes out the memtable and links the tables; complete and durable once it has its name."""
+        """Flush the memtable and hard-link the tables. The checkpoint is complete and durable once it has its name."""
         self._check_usable()
         self.check_folder()
         target = Path(path)
@@ -204,7 +200,7 @@ class RocksStore:
         try:
             if target.exists():
                 raise FileExistsError(f"{target} exists")
-            shutil.rmtree(building, ignore_errors=True)  # of an attempt that was cut short
+            shutil.rmtree(building, ignore_errors=True)  # left by an interrupted attempt
             Checkpoint(self._database).create_checkpoint(str(building))
             folder.write_mark(building)
             building.rename(target)
@@ -213,7 +209,7 @@ class RocksStore:
             raise _error(self._path, error) from error
 
     def close(self) -> None:
-        """See Store. Ends the scans under way: their next step raises. May be called again."""
+        """Close the store. Open scans raise at their next step. Idempotent."""
         if self._closed:
             return
         self._closed = True
@@ -230,8 +226,11 @@ class RocksStore:
                 self._database.close()
 
     def check_folder(self) -> None:
-        """Raises StorageFailed when the folder is no longer the one that was opened, and leaves the database open for
-        ever: closing it would write and remove files by their names, and so damage the store that is there now."""
+        """Raise StorageFailed if the directory is no longer the one that was opened.
+
+        The database is then never closed, because closing writes and removes files by name and would damage the store
+        that is now in that directory.
+        """
         try:
             self._held.check()
         except StorageFailed:
@@ -243,7 +242,7 @@ class RocksStore:
         return f"<RocksStore {self._path}{' closed' if self._closed else ''}>"
 
     def _iterator(self, start: bytes, end: bytes | None) -> tuple[RdictIter, ReadOptions]:
-        """An iterator at `start`, and the options that must live as long as it does."""
+        """Return an iterator positioned at `start`, and the options that must outlive it."""
         self._check_usable()
         options = _until(end)
         try:
@@ -257,11 +256,11 @@ class RocksStore:
         if self._closed:
             raise StorageFailed(f"the store in {self._path} is closed")
         if self._sync_failed:
-            raise StorageFailed(f"a sync of the store in {self._path} failed: start the node again")
+            raise StorageFailed(f"a sync of the store in {self._path} failed: restart the node")
 
 
 class _Scan:
-    """A scan's position; `drop` lets go of what it pins."""
+    """A scan's position. `drop` releases the iterator and the files that it pins."""
 
     def __init__(self, path: Path, iterator: RdictIter, options: ReadOptions) -> None:
         self._path = path
@@ -299,7 +298,7 @@ def _entries(scan: _Scan) -> Iterator[tuple[bytes, bytes]]:
 def _until(end: bytes | None) -> ReadOptions:
     options = ReadOptions()
     if end is not None:
-        # The bound also keeps a seek from walking over deleted entries behind the range.
+        # The bound also stops a seek from scanning tombstones beyond the range.
         options.set_iterate_upper_bound(end)
     return options
 
@@ -307,18 +306,20 @@ def _until(end: bytes | None) -> ReadOptions:
 def _opening_error(path: Path, error: Exception) -> HoldfastError:
     if str(error).startswith(("IO error: While lock file", "IO error: lock hold by")):
         return FailedPrecondition(
-            f"the store in {path} is open in another process: stop that one, or use another folder"
+            f"the store in {path} is open in another process: stop that process, or use another directory"
         )
     return _error(path, error)
 
 
 def _error(path: Path, error: Exception) -> HoldfastError:
-    """The error of the tree for one of rocksdict's. RocksDB's text names files and offsets, never contents."""
+    """Map a rocksdict error to a HoldfastError. RocksDB's text names files and offsets, never contents."""
     if str(error).startswith("Corruption"):
         return Corruption(
-            f"the store in {path} is damaged ({error}): move the folder away and rebuild this node from its peers"
+            f"the store in {path} is damaged ({error}): move the directory aside and rebuild this node from its peers"
         )
-    return StorageFailed(f"the store in {path} failed ({error}): check the disk and the folder, then start again")
+    return StorageFailed(
+        f"the store in {path} failed ({error}): check the disk and the directory, then restart the node"
+    )
 
 
 def _options(*, create: bool) -> Options:

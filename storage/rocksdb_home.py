@@ -1,14 +1,14 @@
-"""The state's RocksDB folder and the folders beside it.
+"""The state's RocksDB directory and its siblings.
 
     state            the state in use
     state.receiving  a copy that is being received, or was received and is not yet installed
-    state.replaced   the state that an install replaced
+    state.replaced   the state that an installation replaced
     state.copy       a checkpoint that is being sent to a member
     state.backup     a checkpoint that is being written to a file
     state.staged     a store that is being filled from a file
 
-An install renames `state` to `state.replaced` and `state.receiving` to `state`. A crash between the two leaves no
-`state`: `open` then takes the replaced one back. Whatever else it finds beside the state is an orphan and goes.
+An installation renames `state` to `state.replaced`, and `state.receiving` to `state`. A crash between the two leaves no
+`state`, and `open` then restores the replaced one. `open` deletes all other siblings as orphans.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from holdfast.storage.home import Files, Reception, digest_of_names
 from holdfast.storage.rocksdb import RocksStore
 
 ROOM_BYTES = 64 * 1024 * 1024
-"""What must stay free beside a state that is received: the log and the memtables of both stores."""
+"""Disk space that must remain free after receiving a state, for the log and the memtables of both stores."""
 
 _RECEIVING, _REPLACED, _STAGED = ".receiving", ".replaced", ".staged"
 _COPIES = (".copy", ".backup")
@@ -33,7 +33,7 @@ _ORPHANS = (_RECEIVING, _REPLACED, _STAGED, *_COPIES, *(f"{copy}.building" for c
 
 
 class RocksHome:
-    """A StateHome in a folder. Use `open`. on_step: called with the name of each step of an install, for tests."""
+    """A StateHome in a directory, created with `open`. `on_step` reports each step of an installation, for tests."""
 
     def __init__(self, path: Path, store: RocksStore, on_step: Callable[[str], None] = lambda _step: None) -> None:
         self._path = path
@@ -42,9 +42,10 @@ class RocksHome:
 
     @classmethod
     def open(cls, path: Path, *, on_step: Callable[[str], None] = lambda _step: None) -> RocksHome:
-        """Open the state in `path` or make an empty one, after finishing or undoing what a crash interrupted.
+        """Open or create the state in `path`, after completing or undoing any operation that a crash interrupted.
 
-        Raises what RocksStore.open raises."""
+        Raises the errors of RocksStore.open.
+        """
         try:
             replaced = _beside(path, _REPLACED)
             if not path.exists() and replaced.exists():
@@ -58,15 +59,13 @@ class RocksHome:
 
     @property
     def store(self) -> RocksStore:
-        """See StateHome."""
         return self._store
 
     def prepare(self) -> None:
-        """See StateHome. A checkpoint writes out the memtable and holds the GIL meanwhile; a flush does not."""
+        """Flush the memtable, which releases the GIL. A checkpoint would flush it while holding the GIL."""
         self._store.flush()
 
     def copy(self, purpose: str = "copy") -> RocksCopy:
-        """See StateHome."""
         assert f".{purpose}" in _COPIES, "what is left of a copy is removed at start"
         path = _beside(self._path, f".{purpose}")
         _remove(path)
@@ -74,17 +73,14 @@ class RocksHome:
         return RocksCopy(path)
 
     def receive(self, files: Files) -> RocksReception:
-        """See StateHome."""
         return RocksReception(_beside(self._path, _RECEIVING), files)
 
     def stage(self) -> RocksStaging:
-        """See StateHome."""
         staging = RocksStaging(_beside(self._path, _STAGED), ())
         _remove(staging.path)
         return staging
 
     def install(self, reception: Reception) -> None:
-        """See StateHome."""
         assert isinstance(reception, RocksReception), "a home installs what it received"
         replaced = _beside(self._path, _REPLACED)
         try:
@@ -103,16 +99,14 @@ class RocksHome:
         self._on_step("opened")
 
     def tidy(self) -> None:
-        """See StateHome."""
         _remove(_beside(self._path, _REPLACED))
 
     def close(self) -> None:
-        """See StateHome."""
         self._store.close()
 
 
 class RocksCopy:
-    """A checkpoint's folder as a StateCopy."""
+    """A checkpoint directory as a StateCopy."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -120,11 +114,9 @@ class RocksCopy:
 
     @property
     def files(self) -> Files:
-        """See StateCopy."""
         return self._files
 
     def read(self, offset: int, size: int) -> bytes:
-        """See StateCopy."""
         parts: list[bytes] = []
         begin = 0
         for name, length in self._files:
@@ -143,20 +135,18 @@ class RocksCopy:
         except OSError as error:
             raise _failed(self._path, error) from error
         if len(data) != size:
-            raise StorageFailed(f"a file of the copy in {self._path} became shorter while it was sent")
+            raise StorageFailed(f"a file of the copy in {self._path} was truncated while it was being sent")
         return data
 
     def open(self) -> RocksStore:
-        """See StateCopy."""
         return RocksStore.open(self._path)
 
     def discard(self) -> None:
-        """See StateCopy."""
         _remove(self._path)
 
 
 class RocksReception:
-    """A folder being received. Each file is synced when it is complete, so that `finish` has little left to do."""
+    """A directory being received. Each file is synced when it is complete, so that `finish` is fast."""
 
     def __init__(self, path: Path, files: Files) -> None:
         self.path = path
@@ -167,7 +157,6 @@ class RocksReception:
         self._written = 0
 
     def write(self, data: bytes) -> None:
-        """See Reception."""
         self._digest.update(data)
         try:
             self._make()
@@ -194,14 +183,13 @@ class RocksReception:
             self._complete_files()
 
     def _complete_files(self) -> None:
-        """Sync the file that is complete, and make the empty ones that follow it."""
+        """Sync each complete file, and create the empty files that follow it."""
         while self._file < len(self._files) and self._written == self._files[self._file][1]:
             with (self.path / self._files[self._file][0]).open("ab") as file:
                 os.fsync(file.fileno())
             self._file, self._written = self._file + 1, 0
 
     def finish(self) -> bytes:
-        """See Reception."""
         try:
             self._make()
             assert self._file == len(self._files), "everything was written"
@@ -212,20 +200,17 @@ class RocksReception:
         return self._digest.digest()
 
     def open(self) -> RocksStore:
-        """See Reception."""
         return RocksStore.open(self.path)
 
     def discard(self) -> None:
-        """See Reception."""
         if self._made:
             _remove(self.path)
 
 
 class RocksStaging(RocksReception):
-    """A folder whose files the store itself makes."""
+    """A reception whose files are written by the store itself."""
 
     def open(self) -> RocksStore:
-        """See Reception."""
         self._made = True
         return RocksStore.open(self.path)
 
@@ -240,10 +225,10 @@ def _remove(path: Path) -> None:
 
 
 def _no_space(path: Path) -> NoSpace:
-    return NoSpace(f"the disk of {path} has no room for a snapshot: make room")
+    return NoSpace(f"the disk of {path} has too little free space for a snapshot: free up disk space")
 
 
 def _failed(path: Path, error: OSError) -> StorageFailed:
     return StorageFailed(
-        f"the folder {path} cannot be used ({error.strerror or error}): check the disk, then start again"
+        f"the directory {path} cannot be used ({error.strerror or error}): check the disk, then restart the node"
     )

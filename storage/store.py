@@ -1,6 +1,7 @@
-"""The store a node keeps its bytes in, as its users see it. RocksDB in `rocksdb.py`; the in-memory twin in
-`tests/support/` is held to the same stateful test and can also lose its unsynced writes, as a machine does that loses
-power.
+"""The interface of a node's key-value store.
+
+`rocksdb.py` implements it. The in-memory version in `tests/support/` passes the same stateful test, and can lose
+unsynced writes to simulate a power loss.
 """
 
 from __future__ import annotations
@@ -8,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Protocol
 
-# What every Store accepts, checked in one place so that the driver and its twin refuse the same things.
+# The limits of every Store, checked in one place so that both implementations reject the same input.
 
 STORE_KEY_BYTES_MAX = 4096
-"""The longest key of a store, in bytes; the shortest has one."""
+"""The maximum key length, in bytes. Keys must not be empty."""
 
 STORE_VALUE_BYTES_MAX = 4 * 1024 * 1024
 """The largest value of a store, in bytes."""
 
 
 def check_write(puts: Sequence[tuple[bytes, bytes]], deletes: Sequence[bytes]) -> None:
-    """Raise ValueError for a key or value out of limits. Requests are refused long before: only a bug comes here."""
+    """Raise ValueError for a key or value outside the limits. Requests are validated earlier, so this means a bug."""
     for key, value in puts:
         check_key(key)
         if len(value) > STORE_VALUE_BYTES_MAX:
@@ -34,39 +35,38 @@ def check_key(key: bytes) -> None:
 
 
 class Store(Protocol):
-    """An ordered map of bytes to bytes with atomic batches and an explicit durability point.
+    """An ordered map of bytes to bytes, with atomic batches and explicit syncs.
 
-    Keys are at most 4,096 bytes, values at most 4 MiB. Every method raises `Corruption` when stored bytes fail their
-    checksums and `StorageFailed` when the disk refuses; both are fatal. Methods other than `sync` are called from one
-    thread.
+    Keys are at most 4,096 bytes, and values at most 4 MiB. Every method raises `Corruption` if stored bytes fail their
+    checksum and `StorageFailed` on a disk error; both are fatal. Methods other than `sync` are called from one thread.
     """
 
     def get(self, key: bytes) -> bytes | None:
-        """The value, or None when the key is absent."""
+        """Return the value, or None if the key does not exist."""
         ...
 
     def get_all(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """The values of several keys, each as `get` gives it, for less."""
+        """Return the values of several keys. Cheaper than one `get` for each."""
         ...
 
     def scan(self, start: bytes, end: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Entries with start <= key < end (None: to the last key) in ascending order, as of the time of the call.
+        """Iterate over a point-in-time view of the entries with start <= key < end (None: unbounded), in key order.
 
-        Lazy: reads no more than the caller takes. Ends only at the end of the range; a scan cut short by corruption
-        raises. Close the iterator (or exhaust it) to release what it pins.
+        The scan is lazy. It ends only at the end of the range, and raises if corruption cuts it short. Close or exhaust
+        the iterator to release its resources.
         """
         ...
 
     def keys(self, start: bytes, end: bytes | None, limit: int) -> list[bytes]:
-        """The first `limit` keys that a scan gives, or all of them, for less."""
+        """Return the first `limit` keys of a range. Cheaper than a scan."""
         ...
 
     def seek(self, start: bytes, end: bytes | None = None) -> tuple[bytes, bytes] | None:
-        """The first entry with start <= key < end, or None."""
+        """Return the first entry with start <= key < end, or None."""
         ...
 
     def write(self, puts: Sequence[tuple[bytes, bytes]], deletes: Sequence[bytes] = ()) -> None:
-        """Apply puts, then deletes, atomically. Visible at once; durable only after the next `sync`."""
+        """Apply puts, then deletes, atomically. They are visible immediately, and durable after the next `sync`."""
         ...
 
     def delete_range(self, start: bytes, end: bytes) -> None:
@@ -78,7 +78,7 @@ class Store(Protocol):
         ...
 
     def checkpoint(self, path: str) -> None:
-        """A consistent copy of the store as a new folder `path` on the same file system."""
+        """Create a consistent copy of the store in a new directory `path` on the same file system."""
         ...
 
     def close(self) -> None:

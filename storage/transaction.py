@@ -1,6 +1,6 @@
-"""What one request reads and writes, as plaintext paths, until it becomes one Batch of ciphertext (laws 1 and 3).
+"""Transactions: one request's reads and writes by plaintext path, which become one encrypted Batch (laws 1 and 3).
 
-A transaction is for one attempt at one request: after a conflict a new one starts from nothing.
+A transaction serves one attempt at one request. After a conflict, the retry starts a new one.
 """
 
 from __future__ import annotations
@@ -25,42 +25,43 @@ T = TypeVar("T")
 _COUNTED_AT_ONCE = 50
 
 LIST_LIMIT_MAX = 10_000
-"""How many names one page may hold."""
+"""The maximum number of names in one page."""
 
 _AFTER_CLEAR_NAMES = frame(b"\xff" * CLEAR_SEGMENT_BYTES_MAX)
-"""A cursor behind the readable names that stand at the root of the cluster class and belong to no path."""
+"""A cursor after the plaintext names at the root of the cluster class, which belong to no path."""
 
 
 class Reader(Protocol):
-    """The part of Consensus that a transaction reads through: the local, applied state."""
+    """The part of Consensus through which a transaction reads the local applied state."""
 
     async def get(self, key: bytes) -> Record | None:
-        """The record under a physical key."""
+        """Return the record under a physical key, or None."""
         ...
 
     async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """The values of the records under several physical keys."""
+        """Return the values under several physical keys."""
         ...
 
     async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
-        """The encrypted segments below a physical key (see `listing.children`)."""
+        """Return the encrypted segments below a physical key (see `listing.children`)."""
         ...
 
 
 @dataclass(frozen=True)
 class Savepoint:
-    """A transaction's writes at a moment, by physical key."""
+    """A transaction's writes at one point in time, by physical key."""
 
     written: Mapping[bytes, bytes | None] = field(repr=False)
     written_bytes: int
 
 
 class Transaction:
-    """Reads through a reader, keeps writes to itself. Paths are absolute: "shared/..", "local/..", "cluster/..".
+    """Reads through a Reader and buffers writes. Paths are absolute: "shared/..", "local/.." or "cluster/..".
 
-    Every path raises InvalidArgument when it is malformed or too long; every method raises Sealed once the barrier is
-    closed, and Corruption when a stored record does not open. A path is read once: reading it again gives the same.
-    cache: notified of every apply to what the reader reads; without one, nothing is kept between transactions.
+    A malformed or overlong path raises InvalidArgument. Every method raises Sealed once the barrier is closed, and
+    Corruption if a record cannot be decrypted. Reads are repeatable.
+
+    cache: must be notified of every apply to the reader's state. Without one, nothing is cached between transactions.
     """
 
     def __init__(self, reader: Reader, barrier: Barrier, cache: RecordCache | None = None) -> None:
@@ -81,42 +82,44 @@ class Transaction:
 
     @property
     def written_bytes(self) -> int:
-        """How much of MAX_BATCH_BYTES the writes take."""
+        """How much of MAX_BATCH_BYTES the writes use."""
         return self._written_bytes
 
     @property
     def revisions(self) -> Mapping[bytes, int]:
-        """Everything read, by physical key, at the revision it was read at; 0 where there was nothing."""
+        """The revision at which each physical key was read; 0 if it did not exist."""
         return dict(self._relied_on_revisions()) | {key: revision for key, (revision, _) in self._read.items()}
 
     def savepoint(self) -> Savepoint:
-        """The writes as they stand, for `roll_back`."""
+        """Return a savepoint of the writes so far, for `roll_back`."""
         return Savepoint(dict(self._written), self._written_bytes)
 
     def roll_back(self, savepoint: Savepoint) -> None:
-        """Undo all writes since. What was read stays a precondition."""
+        """Undo all writes since the savepoint. Reads remain preconditions."""
         self._written, self._written_bytes = dict(savepoint.written), savepoint.written_bytes
 
     async def get(self, path: str) -> bytes | None:
-        """The plaintext at a path, this transaction's own writes included; None when there is none."""
+        """Return the plaintext at a path, including this transaction's own writes, or None."""
         key = self._key(path)
         if self._written and key in self._written:
             return self._written[key]
         known = self._read.get(key)
         if known is None:
-            # A concurrent get of the same path may come first; all its callers must see one state.
+            # A concurrent get of the same path may finish first; all callers must see the same value.
             known = self._read.setdefault(key, await self._opened(key))
         return known[1]
 
     async def cached(
         self, name: Hashable, work_out: Callable[[Transaction], Awaitable[T]], *, bytes_max: int | None = None
     ) -> T:
-        """What `work_out` makes of stored records alone, kept under a name until one of them changes. It is given a
-        transaction to read through, and neither lists nor writes. What it raises is not kept.
+        """Return the result of `work_out`, cached under `name` until a record that it read changes.
 
-        The records count as read here: what this transaction writes depends on them, as on others. Where it has written
-        one of them, the value is worked out anew. bytes_max: how large the records may be together for the value to be
-        kept."""
+        `work_out` must depend only on the records that it reads through the transaction it is given, and must not list
+        or write. Exceptions are not cached. The records count as read by this transaction; if this transaction has
+        written one of them, the value is recomputed.
+
+        bytes_max: the value is not cached if its records together are larger.
+        """
         if self._cache is None:
             return await work_out(self)
         kept = self._cache.find(name)
@@ -138,13 +141,13 @@ class Transaction:
         return value
 
     async def parsed(self, path: str, parse: Callable[[bytes | None], T], *, bytes_max: int | None = None) -> T:
-        """What the record at a path says, None standing for one that is not there; kept as `cached`."""
+        """Return `parse` of the record at a path, or of None if it is missing. The result is cached like `cached`."""
         if self._cache is None or (self._written and self._key(path) in self._written):
             return parse(await self.get(path))
         kept = self._cache.find((path, parse))
         if kept is None:
             key = self._key(path)
-            watch = self._cache.watch(key)  # from before it is read
+            watch = self._cache.watch(key)  # watch before reading
             watch.revision, record = await Transaction._opened(self, key)
             try:
                 kept = CachedValue(parse(record), (watch,))
@@ -158,7 +161,7 @@ class Transaction:
         return value
 
     async def look(self, at: Awaitable[T]) -> T:
-        """Read something by itself that who finds a kept value looks at again. See `keep`."""
+        """Await an uncached read that is repeated on every cache hit, and so does not prevent caching with `keep`."""
         before = set(self._read)
         found = await at
         self._looked_at |= self._read.keys() - before
@@ -174,89 +177,101 @@ class Transaction:
         return result
 
     def keep(self, name: Hashable, value: Any) -> None:
-        """Keep what was worked out of all that was read here so far, for `kept` to find until some of that changes. Not
-        if some of it was read by itself, and so is not watched, unless it is looked at again each time (`look`)."""
+        """Cache a value computed from all reads so far, for `kept` to return until one of those records changes.
+
+        Nothing is cached after a write, or after an uncached (and so unwatched) read outside `look`.
+        """
         if self._cache is not None and self._read.keys() <= self._looked_at and not self._written:
             watches = {id(watch): watch for kept in self._relied_on for watch in kept.watches}
             self._cache.keep(name, CachedValue(value, tuple(watches.values())))
 
     @property
     def used(self) -> int:
-        """How many kept values have been used here so far."""
+        """The number of cached values that this transaction has used."""
         return len(self._relied_on)
 
     def keep_result(self, name: Hashable, value: Any, since: int) -> None:
-        """Keep what follows from nothing but the kept values that were used here after the first `since`."""
+        """Cache a value that depends only on the cached values used after the first `since`."""
         if self._cache is not None and not self._written:
             watches = tuple(watch for kept in self._relied_on[since:] for watch in kept.watches)
             self._cache.keep(name, CachedValue(value, watches))
 
     def kept(self, name: Hashable) -> Any:
-        """What `keep` kept under a name; None when there is nothing, or some of what it was worked out of has changed.
-        What it was worked out of counts as read here."""
+        """Return the value that `keep` cached under a name, or None if it is missing or invalid.
+
+        The records that it was computed from count as read by this transaction.
+        """
         if self._cache is None or self._written or (kept := self._cache.find(name)) is None:
             return None
         self._rely_on(kept)
         return kept.value
 
     async def feature_level(self) -> FeatureLevel:
-        """Which formats may be written. Not a precondition: the level only falls when the keyring is replaced, and
-        then the batch conflicts on the barrier's fence."""
+        """Return the feature level, which determines the formats that may be written.
+
+        It is not a precondition: the level only falls when the keyring is replaced, and the batch then conflicts on the
+        barrier's fence.
+        """
         record = await self._reader.get(SEAL_KEY)
         return level_of(None if record is None else record.value)
 
     def physical(self, path: str) -> bytes:
-        """The physical key of a path, for `opened`. To be kept as long as what is worked out of records, at most."""
+        """Return the physical key of a path, for `opened`. Retain it no longer than a cached value."""
         return self._key(path)
 
     async def opened(self, keys: Sequence[bytes]) -> Sequence[bytes | None]:
-        """The plaintexts under physical keys, as committed; None where there is none. They count as read only as long
-        as this transaction is `undisturbed`."""
+        """Return the committed plaintext under each physical key, or None.
+
+        These reads are not tracked, so they are valid only while this transaction is `undisturbed`.
+        """
         read = self._reader.values
         sealed = await (read(keys) if self._cache is None else self._cache.sealed(keys, read))
         try:
             return self._barrier.decrypt_all(keys, sealed)
-        except UnknownTerm:  # then the newest keyring has to be taken up first
+        except UnknownTerm:  # the slower path loads the newest keyring first
             return [(await self._opened(key))[1] for key in keys]
 
     def put(self, path: str, value: bytes) -> None:
-        """Store plaintext at a path. Raises InvalidArgument when the writes pass MAX_BATCH_BYTES together."""
+        """Store plaintext at a path. Raise InvalidArgument if the transaction's writes exceed MAX_BATCH_BYTES."""
         self._write(self._key(path), value)
 
     def delete(self, path: str) -> None:
-        """Remove what is stored at a path, if anything; what is below it stays."""
+        """Delete the record at a path, if any. Records below the path remain."""
         self._write(self._key(path), None)
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
-        """Up to `limit` names directly below a path, those with names below them ending in "/".
+        """Return up to `limit` names directly below a path. Names that have children end in "/".
 
-        A name that is both appears twice, adjacent: "a" and "a/"; both or neither are in a page, so a page may hold
-        `limit` + 1. In the order of the encrypted names: stable, not alphabetical. `after`: the last name of the page
-        before, with or without its "/". Shows committed state only, and is no precondition.
+        A name with both a record and children appears as "a" and "a/". The two are adjacent and never split between
+        pages, so a page may hold `limit` + 1 names. The order is that of the encrypted names: stable, but not
+        alphabetical. `after` is the last name of the previous page, with or without its "/". Only committed state is
+        listed, and a listing is not a precondition.
         """
         if not 1 <= limit <= LIST_LIMIT_MAX:
-            raise InvalidArgument(f"a list's limit is 1 to {LIST_LIMIT_MAX}", field="limit")
+            raise InvalidArgument(f"limit must be 1 to {LIST_LIMIT_MAX}", field="limit")
         parent = self._barrier.physical(path.removesuffix("/"))
         if after:
             cursor = self._barrier.segment(parent, after.removesuffix("/"))
         else:
             cursor = _AFTER_CLEAR_NAMES if parent == KeyClass.CLUSTER.value else b""
-        found: list[str] = []
+        page: list[str] = []
         # A child gives at least one name, so `limit` children always fill the page.
         children = await self._reader.children(parent, cursor, limit)
         names = self._barrier.open_segments(parent, [segment for segment, _, _ in children])
         for name, (_, has_record, has_children) in zip(names, children, strict=True):
-            if len(found) >= limit:
+            if len(page) >= limit:
                 break
             if has_record:
-                found.append(name)
+                page.append(name)
             if has_children:
-                found.append(name + "/")
-        return found
+                page.append(name + "/")
+        return page
 
     async def count(self, path: str) -> int:
-        """How many names there are directly below a path. Opens none of them, of which there may be a million, and lets
-        others have turns of the event loop. Shows committed state only, and is no precondition."""
+        """Count the names directly below a path, without decrypting them, yielding to the event loop between pages.
+
+        Only committed state is counted, and the count is not a precondition.
+        """
         parent, count, after = self._barrier.physical(path), 0, b""
         while page := await self._reader.children(parent, after, _COUNTED_AT_ONCE):
             count, after = count + len(page), page[-1][0]
@@ -265,12 +280,14 @@ class Transaction:
 
     @property
     def undisturbed(self) -> bool:
-        """Whether nothing at all was applied since this began. Says less than `unchanged`, and costs less."""
+        """Whether nothing was applied since this transaction began. A cheaper, sufficient condition for `unchanged`."""
         return self._cache is not None and self._cache.applies == self._began_at
 
     async def unchanged(self) -> bool:
-        """Whether everything read still stands at the revision it was read at: then all of it was true at one moment.
-        For a request that only reads several paths; one that writes has its preconditions checked at apply."""
+        """Return whether every record read still has the same revision, so that the reads were consistent.
+
+        This is for read-only requests that read several paths; a write has its preconditions checked at apply.
+        """
         if self.undisturbed:
             return True
         if not all(kept.stands for kept in self._relied_on):
@@ -283,7 +300,7 @@ class Transaction:
 
     @property
     def relied_on(self) -> Collection[bytes] | None:
-        """The records that kept values were made of; None when one has changed since."""
+        """The keys of the records behind the cached values that were used; None if one has changed since."""
         keys: list[bytes] = []
         for kept in self._relied_on:
             for watch in kept.watches:
@@ -293,10 +310,11 @@ class Transaction:
         return keys
 
     def batch(self, request: RequestRecord | None = None, *, settled: bool = False) -> Batch:
-        """The writes, encrypted, with the barrier's fence and everything read as preconditions.
+        """Return the encrypted writes as a batch, with the barrier's fence and all reads as preconditions.
 
-        settled: whether the batch is certain to find what is `relied_on` as it is now. Then that is left out: it may be
-        a dozen records, which the log would carry and every node look up."""
+        settled: the records in `relied_on` are certain to be unchanged at apply. Their preconditions, often a dozen,
+            are then omitted, which saves log space and lookups on every node.
+        """
         puts: list[Put] = []
         deletes: list[bytes] = []
         encrypt = self._barrier.encrypt
@@ -306,7 +324,7 @@ class Transaction:
             else:
                 puts.append(Put(key, encrypt(key, value)))
         read = {(key, revision) for key, (revision, _) in self._read.items()}
-        # A record that was read twice, and changed in between, stands there twice: then the batch conflicts.
+        # A record that changed between two reads appears with both revisions, so the batch conflicts.
         if not settled:
             read |= self._relied_on_revisions()
         preconditions = [] if self._barrier.fence is None else [self._barrier.fence]
@@ -314,7 +332,7 @@ class Transaction:
         return Batch(tuple(puts), tuple(deletes), tuple(preconditions), request)
 
     def view(self, prefix: str) -> View:
-        """The part of the tree below `prefix` (with or without a trailing "/"), as a tree of its own."""
+        """Return a view of the subtree below `prefix`, which may end in "/"."""
         return View(self, prefix)
 
     def __repr__(self) -> str:
@@ -324,14 +342,14 @@ class Transaction:
         self._relied_on.append(kept)
 
     def _has_written(self, kept: CachedValue) -> bool:
-        """Whether a value is about something that was put or deleted here."""
+        """Return whether a cached value depends on a record that this transaction has written."""
         return bool(self._written) and any(watch.key in self._written for watch in kept.watches)
 
     def _relied_on_revisions(self) -> set[tuple[bytes, int]]:
         return {(watch.key, watch.revision) for kept in self._relied_on for watch in kept.watches}
 
     async def _opened(self, key: bytes) -> tuple[int, bytes | None]:
-        """The revision and the plaintext of a record as it stands, whatever becomes of the keyring meanwhile."""
+        """Return a record's current revision and plaintext, reloading the keyring if necessary."""
         while True:
             record = await self._reader.get(key)
             if record is None:
@@ -360,7 +378,7 @@ class Transaction:
 
 
 class _Part(Transaction):
-    """What a value that is to be kept is worked out through: has every record watched from before it is read."""
+    """The transaction through which a cached value is computed. It watches every record before reading it."""
 
     def __init__(self, reader: Reader, barrier: Barrier, cache: RecordCache) -> None:
         super().__init__(reader, barrier, cache)
@@ -369,7 +387,7 @@ class _Part(Transaction):
         self.bytes_read = 0
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:  # noqa: ARG002
-        raise AssertionError("a listing is not watched: what depends on one is not kept")
+        raise AssertionError("a listing is not watched: a cached value must not depend on it")
 
     async def feature_level(self) -> FeatureLevel:
         raise AssertionError("the feature level is not watched: a cached value must not depend on it")
@@ -379,14 +397,14 @@ class _Part(Transaction):
 
     async def _opened(self, key: bytes) -> tuple[int, bytes | None]:
         watch = self._watching.watch(key)
-        found = await super()._opened(key)
-        watch.revision = found[0]
-        self.bytes_read += len(found[1] or b"")
+        result = await super()._opened(key)
+        watch.revision = result[0]
+        self.bytes_read += len(result[1] or b"")
         self.watches.append(watch)
-        return found
+        return result
 
     def _write(self, key: bytes, value: bytes | None) -> None:  # noqa: ARG002
-        raise AssertionError("what is kept is worked out of records and changes none")
+        raise AssertionError("the computation of a cached value must not write")
 
 
 def _cost(key: bytes, value: bytes | None) -> int:

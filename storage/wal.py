@@ -1,15 +1,14 @@
-"""A look at RocksDB's write-ahead logs before RocksDB replays them. Knows the log's file format, not RocksDB.
+"""A check of RocksDB's write-ahead logs before RocksDB replays them. It parses the files without using RocksDB.
 
-RocksDB verifies every record's checksum, and it covers neither the record's length nor the end of the file. Three
-kinds of damage get past it, and are refused here:
+RocksDB verifies each record's checksum, which covers neither the record's length nor the end of the file. Three kinds
+of damage pass that check and are rejected here:
+- A length that extends beyond the end of the file looks like a record torn by a power loss, so this record and all
+  later ones would be dropped silently.
+- Zeros after the end of a record look like unwritten space, so the records that they overwrote would be skipped.
+- A record type for recycled logs, which this store never writes, makes the replay loop forever.
 
-- a length that reaches behind the end of the file looks like a record torn by a loss of power, so that this record and
-  all behind it would be dropped without a word;
-- zeros from the end of a record on look like space that was never written, and are skipped, with what they replaced;
-- a record type of the kind used for recycled logs, which are never written here, makes the replay run for ever.
-
-    log    = blocks of 32 KiB; a record never crosses a block, a trailer of less than 7 bytes is left empty
-    record = checksum (4 bytes) length (2 bytes, little-endian) type (1 byte: full, first, middle, last) payload
+    log      = blocks of 32 KiB; a record never crosses a block, and a trailer of less than 7 bytes is left empty
+    record   = checksum (4 bytes) length (2 bytes, little-endian) type (1 byte: full, first, middle, last) payload
     checksum = masked CRC-32C of type and payload
 
 (https://github.com/facebook/rocksdb/wiki/Write-Ahead-Log-File-Format)
@@ -28,10 +27,10 @@ _TYPES = range(1, 5)
 
 
 def check_logs(folder: Path) -> None:
-    """Check all logs of a database that nothing has open. A torn end is normal in the last one with content: power was
-    lost.
+    """Check all logs of a closed database. Raises Corruption.
 
-    Raises Corruption."""
+    A torn end is normal in the last non-empty log, after a power loss.
+    """
     logs = [log for log in sorted(folder.glob("*.log"), key=lambda log: int(log.stem)) if log.stat().st_size]
     for log in logs:
         if _torn(log) and log != logs[-1]:
@@ -39,7 +38,7 @@ def check_logs(folder: Path) -> None:
 
 
 def _torn(log: Path) -> bool:
-    """Whether a log ends within a record, or in space that was never written."""
+    """Return whether a log ends within a record or in unwritten space."""
     ended = False
     with log.open("rb") as file:
         while block := file.read(_BLOCK_BYTES):
@@ -70,7 +69,7 @@ def _ends_within(log: Path, block: bytes) -> bool:
 
 
 def _check_tail(log: Path, tail: bytes) -> None:
-    """Refuse a tail that names a longer record than there is, yet holds whole ones: it was not torn off."""
+    """Reject a tail whose first record overruns the file although it contains complete records: it was not torn."""
     if _checksum(tail[6:]) == _stored_checksum(tail, 0):
         raise _damaged(log, "a record's length is wrong")
     for position in range(1, len(tail) - _HEADER_BYTES):
@@ -93,7 +92,7 @@ def _stored_checksum(block: bytes, position: int) -> int:
 
 
 def _checksum(data: bytes) -> int:
-    """RocksDB's masked CRC-32C. Slow, and only computed for what follows a torn record: at most a block."""
+    """Compute RocksDB's masked CRC-32C. This is slow, but is only used on a torn tail of at most one block."""
     table = _crc32c_table()
     crc = 0xFFFFFFFF
     for byte in data:
@@ -115,5 +114,5 @@ def _crc32c_table() -> tuple[int, ...]:
 
 def _damaged(log: Path, what: str) -> Corruption:
     return Corruption(
-        f"the write-ahead log {log} is damaged ({what}): move the folder away and rebuild this node from its peers"
+        f"the write-ahead log {log} is damaged ({what}): move the directory aside and rebuild this node from its peers"
     )

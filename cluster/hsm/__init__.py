@@ -1,1 +1,1 @@
-"""Keys that stay in a hardware security module."""
+"""Keys that never leave a hardware security module (HSM)."""

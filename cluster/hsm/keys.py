@@ -1,7 +1,7 @@
-"""What is done with keys inside a token, by python-pkcs11. Runs in a process of its own (`worker.py`).
+"""Key operations in a PKCS#11 token, through python-pkcs11. Runs in a worker process (`worker.py`).
 
-Keys are made or put there as sensitive and not extractable. Each has the label of the key that it belongs to, and an
-id of its own; a secret for HMACs beside it has the same. Public keys are given out and not kept in the token.
+Keys are generated or imported as sensitive and non-extractable. Each object has the label of its Holdfast key and its
+own id, which its HMAC secret shares. Public keys are returned and not stored in the token.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _DIGEST_INFO = {
     "RS384": bytes.fromhex("3041300d060960864801650304020205000430"),
     "RS512": bytes.fromhex("3051300d060960864801650304020305000440"),
 }
-"""What PKCS #1 v1.5 has before a digest (RFC 8017, 9.2)."""
+"""The DigestInfo prefixes of PKCS #1 v1.5 (RFC 8017, 9.2)."""
 
 _PSS = {
     "PS256": (Mechanism.SHA256, MGF.SHA256, 32),
@@ -42,7 +42,7 @@ _HMACS = {"sha1": Mechanism.SHA_1_HMAC} | {
     f"sha2-{bits}": getattr(Mechanism, f"SHA{bits}_HMAC") for bits in (224, 256, 384, 512)
 }
 _HMAC_BITS = 512
-"""Of the secret for HMACs: tokens take none that is shorter than the hash."""
+"""The size of an HMAC secret. Tokens reject secrets that are shorter than the hash."""
 
 _UNABLE = frozenset({
     "MechanismInvalid", "MechanismParamInvalid", "KeyTypeInconsistent", "KeySizeRange", "FunctionNotSupported",
@@ -52,18 +52,18 @@ _TAKES_NONE = frozenset({
     "TemplateInconsistent", "TemplateIncomplete", "AttributeValueInvalid", "AttributeTypeInvalid", "AttributeReadOnly",
     "FunctionRejected", "ActionProhibited",
 })  # fmt: skip
-"""What modules say that take no private keys, or none so."""
+"""The errors of HSMs that do not allow importing private keys, or not with these attributes."""
 
 _OPENS_NOT = frozenset({
     "EncryptedDataInvalid", "EncryptedDataLenRange", "DataInvalid", "DataLenRange", "WrappedKeyInvalid",
     "WrappedKeyLenRange",
 })  # fmt: skip
 _VAGUE = frozenset({"GeneralError", "FunctionFailed"})
-"""What some modules, SoftHSM among them, say of what does not open, and all of them when they are broken."""
+"""Errors that any HSM returns when it is broken, and that some, including SoftHSM, return for invalid ciphertext."""
 
 
 def carry_out(session: Any, order: Order) -> Answer:
-    """What became of an order. Raises nothing: a module's library may raise anything."""
+    """Execute a request, and convert any exception into an error response."""
     try:
         match order.operation:
             case "generate":
@@ -78,8 +78,8 @@ def carry_out(session: Any, order: Order) -> Answer:
                 return Answer(data=_use(session, order))
     except pkcs11.NoSuchKey:
         if order.does == "hmac":
-            return Answer(problem="algorithm", message="no secret for HMACs is beside this version: rotate the key")
-        return Answer(problem="key", message="the HSM does not hold it")
+            return Answer(problem="algorithm", message="this key version has no HMAC secret: rotate the key")
+        return Answer(problem="key", message="the HSM does not hold the key")
     except Exception as error:  # noqa: BLE001 - see above; its text might quote what it was given
         name = type(error).__name__
         if name in _OPENS_NOT or (order.does in ("decrypt", "unwrap") and name in _VAGUE and _works(session)):
@@ -88,12 +88,12 @@ def carry_out(session: Any, order: Order) -> Answer:
             return Answer(problem="import", message=name)
         if name in _UNABLE:
             return Answer(problem="algorithm", message=name)
-        return Answer(problem="away", message=f"it failed to {order.does or order.operation} ({name})")
+        return Answer(problem="away", message=f"the {order.does or order.operation} operation failed ({name})")
 
 
 def _generate(session: Any, order: Order) -> bytes:
-    """The public key: SubjectPublicKeyInfo, or PKCS #1 for RSA; empty for a symmetric one."""
-    _destroy(session, order)  # of an earlier try, whose answer was lost
+    """Generate a key. Return its public key (SubjectPublicKeyInfo, or PKCS #1 for RSA); empty if it is symmetric."""
+    _destroy(session, order)  # left by an earlier attempt whose response was lost
     _make_hmac_key(session, order)
     named = {"id": order.id, "label": order.label, "store": True}
     if order.type in _AES:
@@ -109,27 +109,31 @@ def _generate(session: Any, order: Order) -> bytes:
 
 
 def _import(session: Any, order: Order) -> None:
-    _destroy(session, order)  # as above
+    _destroy(session, order)  # left by an earlier attempt
     _make_hmac_key(session, order)
-    given: dict[Attribute, Any]
+    attributes: dict[Attribute, Any]
     if order.type in _AES:
         uses = (Attribute.ENCRYPT, Attribute.DECRYPT, Attribute.WRAP, Attribute.UNWRAP)
-        given = {Attribute.CLASS: ObjectClass.SECRET_KEY, Attribute.KEY_TYPE: KeyType.AES, Attribute.VALUE: order.value}
-        given |= dict.fromkeys(uses, True)
+        attributes = {
+            Attribute.CLASS: ObjectClass.SECRET_KEY,
+            Attribute.KEY_TYPE: KeyType.AES,
+            Attribute.VALUE: order.value,
+        }
+        attributes |= dict.fromkeys(uses, True)
     else:
-        from cryptography.hazmat.primitives import serialization  # which most of these processes do without
+        from cryptography.hazmat.primitives import serialization  # most workers never need this import
 
         key = serialization.load_der_private_key(order.value, None, unsafe_skip_rsa_key_validation=True)
         form = serialization.PrivateFormat.TraditionalOpenSSL
         der = key.private_bytes(serialization.Encoding.DER, form, serialization.NoEncryption())
         in_curve = order.type in _CURVES
-        given = {**decode_ec_private_key(der), Attribute.SIGN: True} if in_curve else decode_rsa_private_key(der)
+        attributes = {**decode_ec_private_key(der), Attribute.SIGN: True} if in_curve else decode_rsa_private_key(der)
     named = {Attribute.ID: order.id, Attribute.LABEL: order.label, Attribute.TOKEN: True, Attribute.PRIVATE: True}
-    session.create_object({**given, **_LOCKED, **named})
+    session.create_object({**attributes, **_LOCKED, **named})
 
 
 def _make_hmac_key(session: Any, order: Order) -> None:
-    """Beside a key. Tokens that make none have keys all the same."""
+    """Generate the HMAC secret for a key, if the token supports it."""
     named = {"id": order.id, "label": order.label, "store": True}
     try:
         session.generate_key(KeyType.GENERIC_SECRET, _HMAC_BITS, template={**_LOCKED, Attribute.SIGN: True}, **named)
@@ -139,17 +143,17 @@ def _make_hmac_key(session: Any, order: Order) -> None:
 
 
 def _given_out(public: Any, encode: Callable[[Any], bytes]) -> bytes:
-    """A public key, which is to take no room in the session."""
+    """Encode a public key and destroy its session object."""
     encoded = bytes(encode(public))
     public.destroy()
     return encoded
 
 
 def _destroy(session: Any, order: Order) -> None:
-    """Destroy what has this label, and this id where there is one. Nothing there is fine."""
+    """Destroy all objects with this label and, if given, this id. It is not an error if there are none."""
     wanted: Mapping[Any, Any] = {Attribute.LABEL: order.label, **({Attribute.ID: order.id} if order.id else {})}
-    for found in list(session.get_objects(wanted)):
-        found.destroy()
+    for token_object in list(session.get_objects(wanted)):
+        token_object.destroy()
 
 
 def _use(session: Any, order: Order) -> bytes:
@@ -172,7 +176,7 @@ def _use(session: Any, order: Order) -> bytes:
 
 
 def _signed(key: Any, order: Order) -> bytes:
-    """Of a digest. ECDSA's is both numbers, one after the other, as JSON Web Signatures have them."""
+    """Sign a digest. An ECDSA signature is r and s concatenated, as in JSON Web Signature."""
     if order.algorithm in _DIGEST_INFO:
         return bytes(key.sign(_DIGEST_INFO[order.algorithm] + order.value, mechanism=Mechanism.RSA_PKCS))
     if order.algorithm in _PSS:
@@ -210,7 +214,7 @@ def _encrypted_or_wrapped(session: Any, key: Any, order: Order) -> bytes:
 
 
 def _works(session: Any) -> bool:
-    """Whether the token does anything at all."""
+    """Return whether the token works at all."""
     try:
         return bool(session.generate_random(64))
     except Exception:  # noqa: BLE001 - whatever it is, the token does not work

@@ -1,7 +1,7 @@
-"""Which token a node uses, and what it asks the processes that are logged in there.
+"""The HSM settings, and the messages between a node and its HSM worker processes.
 
-Everything on the pipes is msgpack with its length before it (4 bytes, big-endian): `Login`, then an `Order` at a time,
-and an `Answer` to each.
+Each message is msgpack with a 4-byte big-endian length prefix: first a `Login`, then one request at a time. The worker
+responds to each.
 """
 
 from __future__ import annotations
@@ -16,22 +16,28 @@ LENGTH_BYTES = 4
 
 
 class HsmSettings(Pkcs11Credentials, frozen=True, kw_only=True, tag="pkcs11"):
-    """The section `hsm` of node.yaml. token: its label."""
+    """The `hsm` section of node.yaml. `token` is the token's label."""
 
     token: str
 
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
-    """spent: see ProviderError."""
+    """The first message to a worker. `spent` is the digest of a rejected PIN."""
 
     settings: HsmSettings
     spent: str = ""
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
-    """label: of all objects that belong to a key. id: of one of them; empty for all, when they are destroyed. type: as
-    the transit engine names it. does, algorithm: what the key is used for; by the names of JSON Web Algorithms.
-    value: what it is used on; to import, the key itself. seconds: after which nobody waits for the answer."""
+    """A request to an HSM worker.
+
+    label: the label of all objects that belong to a key.
+    id: the id of one object; empty to destroy all of them.
+    type: the key type, as the transit engine names it.
+    does, algorithm: the cryptographic operation, and its algorithm as named in JSON Web Algorithms.
+    value: the input data, or the key to import.
+    seconds: the timeout.
+    """
 
     operation: Literal["generate", "import", "use", "destroy"]
     label: str
@@ -52,7 +58,7 @@ Problem = Literal["", "value", "algorithm", "key", "import", "away"]
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """problem: what is wrong with the order; "away" for the token itself, and then the process ends."""
+    """A worker's response. `problem` classifies a failure; "away" means that the token failed and the worker exits."""
 
     data: bytes = b""
     problem: Problem = ""

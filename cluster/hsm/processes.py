@@ -1,4 +1,4 @@
-"""The node's side of its HSM: a few processes that are logged in there (`worker.py`), each with one order at a time."""
+"""The node's HSM client: a pool of logged-in worker processes (`worker.py`), each serving one request at a time."""
 
 from __future__ import annotations
 
@@ -19,40 +19,39 @@ from holdfast.storage.decoding import MALFORMED
 WORKER = "holdfast.cluster.hsm.worker"
 
 PROCESSES_MAX = 4
-"""How many things a token does at once for a node. Making an RSA key takes seconds, and keeps no signature waiting."""
+"""The maximum number of concurrent operations, so that a slow RSA key generation does not block signatures."""
 
 USE_S, GENERATE_S, DESTROY_S = 10.0, 14.0, 5.0
-"""How long each may take, in seconds, with waiting for a turn."""
+"""The timeout of each kind of operation in seconds, including the wait for a worker."""
 
 _log = structlog.stdlib.get_logger(__name__)
 _answers = msgspec.msgpack.Decoder(Answer)
 
 
-class _Away(Exception):
-    """The token, or the process that uses it, did not do it. The text says why."""
+class _HsmUnavailable(Exception):
+    """The token or its worker process failed. The message gives the reason."""
 
 
 class Hsm:
-    """The token that a node's configuration names. memory: see RefusedCredentials."""
+    """The token in a node's configuration. `memory` is the file of RefusedCredentials."""
 
     def __init__(self, settings: HsmSettings, *, memory: Path | None = None) -> None:
         self._settings = settings
         self._spent = RefusedCredentials(memory)
         self._turns = asyncio.Semaphore(PROCESSES_MAX)
-        self._logging_in = asyncio.Lock()  # a wrong PIN is to be given once, and not by four at the same time
+        self._logging_in = asyncio.Lock()  # so that a wrong PIN is tried once, not by four workers concurrently
         self._idle: list[Process] = []
         self._busy: set[Process] = set()
         self._closed = False
         self._away = ""
-        """Why it did not answer the last time."""
+        """The reason for the last failure, or empty."""
 
     async def generate(self, label: str, which: bytes, kind: str) -> bytes:
-        """Make a key that never leaves the token. Its public half, in DER; empty for a symmetric one."""
+        """Generate a non-extractable key. Return its public key in DER, or empty bytes for a symmetric key."""
         return await self._run(Order(operation="generate", label=label, id=which, type=kind), GENERATE_S)
 
     async def bring(self, label: str, which: bytes, kind: str, private: bytes) -> None:
-        """Put a key there that was made elsewhere: PKCS #8 in DER, or the bytes of a symmetric one. From then on it
-        never leaves the token."""
+        """Import a key, as PKCS #8 in DER or raw symmetric bytes. It cannot be extracted afterwards."""
         await self._run(Order(operation="import", label=label, id=which, type=kind, value=private), USE_S)
 
     async def use(
@@ -67,23 +66,22 @@ class Hsm:
         iv: bytes = b"",
         aad: bytes = b"",
     ) -> bytes:
-        """What a key makes of a value. Raises InvalidArgument for what does not open, and for algorithms that the token
-        lacks."""
-        given = {"type": kind, "does": does, "algorithm": algorithm, "value": value, "iv": iv, "aad": aad}
+        """Run a cryptographic operation. Raise InvalidArgument for invalid ciphertext or an unsupported algorithm."""
+        fields = {"type": kind, "does": does, "algorithm": algorithm, "value": value, "iv": iv, "aad": aad}
         return await self._run(
-            msgspec.convert({"operation": "use", "label": label, "id": which, **given}, Order), USE_S
+            msgspec.convert({"operation": "use", "label": label, "id": which, **fields}, Order), USE_S
         )
 
     async def destroy(self, label: str, which: bytes = b"") -> None:
-        """Destroy one object of a key, or all. Those that are not there do no harm."""
+        """Destroy one object of a key, or all of them. Missing objects are ignored."""
         await self._run(Order(operation="destroy", label=label, id=which), DESTROY_S)
 
     def open(self) -> None:
-        """Log in again when there is an order."""
+        """Accept requests again; the next one logs in."""
         self._closed = False
 
     def close(self) -> None:
-        """Log out, and refuse orders: a node that is sealed uses no key."""
+        """Kill the workers and reject requests, because a sealed node must not use any key."""
         self._closed = True
         for process in self._processes():
             if process.returncode is None:
@@ -91,7 +89,7 @@ class Hsm:
         self._idle.clear()
 
     async def stop(self) -> None:
-        """Log out for good. May be called again."""
+        """Stop all workers permanently. Idempotent."""
         processes = self._processes()
         self.close()
         for process in processes:
@@ -101,14 +99,14 @@ class Hsm:
         return [*self._idle, *self._busy]
 
     async def _run(self, order: Order, seconds: float) -> bytes:
-        """What an order gives. Raises Unavailable when the token does not answer."""
+        """Run a request and return its data. Raise Unavailable if the token does not respond."""
         order = msgspec.structs.replace(order, seconds=seconds)
         try:
             async with asyncio.timeout(seconds), self._turns:
                 answer = await self._answer(order)
         except TimeoutError:
-            raise self._is_away(f"it did not answer within {seconds:g} s") from None
-        except _Away as problem:
+            raise self._is_away(f"it did not respond within {seconds:g} s") from None
+        except _HsmUnavailable as problem:
             raise self._is_away(str(problem)) from None
         if self._away:
             _log.info("hsm_back")
@@ -116,40 +114,43 @@ class Hsm:
         match answer.problem:
             case "value":
                 raise InvalidArgument(
-                    "it does not open: it was changed, or made with another key or algorithm", field="value"
+                    "decryption failed: the ciphertext was changed, or was created with another key or algorithm",
+                    field="value",
                 )
             case "algorithm":
                 raise InvalidArgument(
-                    f"the HSM lacks what this needs ({answer.message}): use another algorithm or type of key",
+                    f"the HSM does not support this operation ({answer.message}): use another algorithm or key type",
                     field="algorithm",
                 )
             case "import":
                 raise FailedPrecondition(
-                    f"the HSM takes no key from outside ({answer.message}): have it make one, or import this one"
-                    " without it"
+                    f"the HSM does not allow importing this key ({answer.message}): generate the key in the"
+                    " HSM, or import it without the HSM"
                 )
             case "key":
                 raise FailedPrecondition(
-                    "the HSM does not hold this version of the key: see that every node uses the same token, or restore"
-                    " the token from its own backup"
+                    "the HSM does not hold this version of the key: check that every node uses the same"
+                    " token, or restore the token from its own backup"
                 )
         return answer.data
 
     def _is_away(self, why: str) -> Unavailable:
-        """The refusal. The log has changes only."""
+        """Return the error for an unavailable HSM, and log the reason if it changed."""
         if why != self._away and not self._closed:
             _log.warning("hsm_away", problem=why)
             self._away = why
-        return Unavailable(f"the HSM cannot be used: {why}. Try again, and see `hsm` in node.yaml")
+        return Unavailable(f"the HSM cannot be used: {why}. Try again, and check `hsm` in node.yaml")
 
     async def _answer(self, order: Order) -> Answer:
-        """By a process that is logged in already, if there is one. When the token was away, such a process finds
-        nothing there any more: then a new one has the last word."""
+        """Run a request on an idle worker, or on a new one.
+
+        After a token outage, an existing session may no longer find keys, so only a new worker's failure is final.
+        """
         while self._idle:
             process = self._idle.pop()
             try:
                 answer = await self._ask(process, order)
-            except _Away as problem:
+            except _HsmUnavailable as problem:
                 _log.info("hsm_session_ended", problem=str(problem))
                 continue
             if answer.problem != "key":
@@ -162,46 +163,46 @@ class Hsm:
 
     async def _logged_in(self) -> Process:
         if self._closed:
-            raise _Away("this node is sealed")
+            raise _HsmUnavailable("this node is sealed")
         try:
             process = await asyncio.create_subprocess_exec(
                 sys.executable, "-P", "-m", WORKER, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
             )
         except OSError as error:
-            raise _Away(f"no process could be started to ask it ({error.strerror})") from None
+            raise _HsmUnavailable(f"its worker process could not be started ({error.strerror})") from None
         name = self._settings.token
         answer = await self._exchange(process, Login(settings=self._settings, spent=self._spent.of(name)))
         self._spent.remember(name, answer.spent)
         if answer.problem:
             await kill(process)
-            raise _Away(answer.message)
+            raise _HsmUnavailable(answer.message)
         return process
 
     async def _ask(self, process: Process, order: Order) -> Answer:
-        """Raises _Away, and the process is gone then."""
+        """Run a request on a worker. On failure, kill the worker and raise _HsmUnavailable."""
         answer = await self._exchange(process, order)
         if answer.problem == "away" or self._closed:
             await kill(process)
-            raise _Away(answer.message or "this node is sealed")
+            raise _HsmUnavailable(answer.message or "this node is sealed")
         self._idle.append(process)
         return answer
 
     async def _exchange(self, process: Process, message: Login | Order) -> Answer:
-        """Send one thing and read one. A process that does not answer is ended: it may be in the middle of anything."""
+        """Send one message and read the response. Kill a worker that does not respond: its state is unknown."""
         assert process.stdin is not None
         assert process.stdout is not None
         self._busy.add(process)
         answered = False
         try:
-            text = msgspec.msgpack.encode(message)
-            process.stdin.write(len(text).to_bytes(LENGTH_BYTES, "big") + text)
+            encoded = msgspec.msgpack.encode(message)
+            process.stdin.write(len(encoded).to_bytes(LENGTH_BYTES, "big") + encoded)
             await process.stdin.drain()
             length = int.from_bytes(await process.stdout.readexactly(LENGTH_BYTES), "big")
             answer = _answers.decode(await process.stdout.readexactly(length))
             answered = True
             return answer
         except (OSError, asyncio.IncompleteReadError, *MALFORMED):
-            raise _Away("the process that asked it ended; see its library") from None
+            raise _HsmUnavailable("its worker process exited; check the PKCS#11 library") from None
         finally:
             self._busy.discard(process)
             if not answered:

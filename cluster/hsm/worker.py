@@ -1,6 +1,6 @@
-"""A process that is logged in to a token and uses the keys there, until the node closes its pipe.
+"""A worker process that logs in to a token and serves requests until the node closes its pipe.
 
-The vendor's library lives here and not in the process that holds the cluster's keys: a crash of it, or a hang, costs
+The vendor's library is loaded here, not in the process that holds the cluster's keys, so a crash or a hang fails only
 one request.
 """
 
@@ -26,10 +26,10 @@ _SPARE_S = 2
 
 
 def main() -> None:
-    """Log in, and carry out one order after the other."""
+    """Log in, and serve requests one at a time."""
     guard_memory()
     out = own_output()
-    signal.alarm(_LOGIN_S)  # should the node be gone, and nobody left to end a process that hangs
+    signal.alarm(_LOGIN_S)  # exit on a hang even if the node died and cannot kill this process
     login = _read(Login)
     if login is None:
         return
@@ -40,7 +40,7 @@ def main() -> None:
     except ProviderError as error:
         _write(out, Answer(problem="away", message=error.message, spent=error.spent))
         return
-    from holdfast.cluster.hsm.keys import carry_out  # it needs the library
+    from holdfast.cluster.hsm.keys import carry_out  # needs python-pkcs11
 
     _write(out, Answer())
     while True:
@@ -56,17 +56,17 @@ def main() -> None:
 
 
 def _read(form: type[T]) -> T | None:
-    """What the node sends; None when it sends nothing more."""
+    """Read a message from the node, or return None at the end of input."""
     length = sys.stdin.buffer.read(LENGTH_BYTES)
     return msgspec.msgpack.decode(sys.stdin.buffer.read(int.from_bytes(length, "big")), type=form) if length else None
 
 
 def _write(out: BinaryIO, answer: Answer) -> None:
-    text = msgspec.msgpack.encode(answer)
-    out.write(len(text).to_bytes(LENGTH_BYTES, "big") + text)
+    encoded = msgspec.msgpack.encode(answer)
+    out.write(len(encoded).to_bytes(LENGTH_BYTES, "big") + encoded)
     out.flush()
 
 
 if __name__ == "__main__":
     main()
-    os._exit(0)  # a library that crashes while it is unloaded has answered
+    os._exit(0)  # skip unloading libraries, which may crash after the response is sent

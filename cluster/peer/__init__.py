@@ -1,2 +1,1 @@
-"""Between nodes: one mTLS 1.3 port. ALPN distinguishes Raft sessions from calls; a peer's identity is its
-certificate."""
+"""The peer transport: one mutual TLS 1.3 port. ALPN separates Raft from calls, and certificates identify peers."""

@@ -1,7 +1,7 @@
-"""Makes calls: many in flight over one session to each peer, which is dialled when it is first needed.
+"""The client side of calls: many concurrent calls over one session per peer, which is dialled on first use.
 
-The caller's error follows from how far the call got. Nothing of it left this process: Unavailable. Any byte of it
-may have left and no answer came: OutcomeUnknown.
+The error depends on how far a call got: Unavailable if none of it left this process, and OutcomeUnknown if any byte may
+have left and no response arrived.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class _Pending:
 
 
 class _Channel:
-    """One call session and the calls that wait on it. Owner of that session."""
+    """The owner of one call session and its pending calls."""
 
     def __init__(self, limits: PeerLimits) -> None:
         self._limits = limits
@@ -61,10 +61,12 @@ class _Channel:
         self._last_id = call_id = self._last_id + 1
         timeout_ms = min(int((deadline - loop.time()) * 1000), int(self._limits.call_timeout_max_s * 1000))
         if timeout_ms < 1:
-            raise Unavailable(f"No time was left to call node {session.peer}.")
+            raise Unavailable(f"The deadline passed before the call to node {session.peer} was sent.")
         frame = encode_message(Call(call_id, name, timeout_ms, payload))
         if len(frame) > CALL_FRAME_BYTES_MAX:
-            raise InvalidArgument(f"The request is {len(frame)} bytes long; between nodes {CALL_FRAME_BYTES_MAX} fit.")
+            raise InvalidArgument(
+                f"The request is {len(frame)} bytes long; the limit between nodes is {CALL_FRAME_BYTES_MAX}."
+            )
         position = session.position
         if not session.send(frame):
             raise Unavailable(f"The session to node {session.peer} was lost.")
@@ -73,7 +75,7 @@ class _Channel:
             async with asyncio.timeout_at(deadline):
                 return await pending.answer
         except TimeoutError:
-            raise OutcomeUnknown(f"Node {session.peer} did not answer in time.") from None
+            raise OutcomeUnknown(f"Node {session.peer} did not respond in time.") from None
         finally:
             if self._pending.pop(call_id, None) is not None:
                 session.send(encode_message(Cancel(call_id)))
@@ -81,19 +83,19 @@ class _Channel:
     # SessionOwner
 
     def session_made(self, session: Session) -> None:
-        """Nothing to judge: the dialled session has checked who is there."""
+        """Do nothing: a dialled session has already verified the peer's identity."""
 
     def session_frame(self, session: Session, payload: bytes) -> None:  # noqa: ARG002
-        answer = decode_answer(payload)
-        if answer.id > self._last_id:
-            raise ValueError("an answer to a call that was not made")
-        pending = self._pending.pop(answer.id, None)
+        response = decode_answer(payload)
+        if response.id > self._last_id:
+            raise ValueError("a response to a call that was never sent")
+        pending = self._pending.pop(response.id, None)
         if pending is None or pending.answer.done():
-            return  # its caller no longer waits
-        if isinstance(answer, Reply):
-            pending.answer.set_result(answer.payload)
+            return  # the caller has stopped waiting
+        if isinstance(response, Reply):
+            pending.answer.set_result(response.payload)
         else:
-            pending.answer.set_exception(answer.error())
+            pending.answer.set_exception(response.error())
 
     def session_closed(self, session: Session) -> None:
         pending, self._pending = self._pending, {}
@@ -102,7 +104,7 @@ class _Channel:
                 continue
             if session.has_left(waiting.position):
                 error: OutcomeUnknown | Unavailable = OutcomeUnknown(
-                    f"The session to node {session.peer} was lost before it answered."
+                    f"The session to node {session.peer} was lost before the node responded."
                 )
             else:
                 error = Unavailable(f"The session to node {session.peer} was lost before the call was sent.")
@@ -140,16 +142,16 @@ class CallLink:
 
     @property
     def session(self) -> Session | None:
-        """The open session, while there is one."""
+        """The open session, or None."""
         return self._channel.session if self._channel is not None and self._channel.alive else None
 
     @property
     def in_flight(self) -> int:
-        """Calls that wait for their answer."""
+        """The number of calls waiting for a response."""
         return self._channel.in_flight if self._channel is not None else 0
 
     def set_address(self, address: str) -> None:
-        """Dial here from now on. When that is news, the session to the old address is closed."""
+        """Set the address to dial. If it changed, close the session to the old address."""
         if address != self._address:
             self._address = address
             self.peer_is_back()
@@ -157,22 +159,22 @@ class CallLink:
                 self._channel.session.abort("address_changed")
 
     def peer_is_back(self) -> None:
-        """Another session to the peer came up: dial without delay when next asked."""
+        """Reset the backoff, because another session to the peer has opened."""
         self._backoff.reset()
         self._not_before = 0.0
 
     async def call(self, name: str, payload: bytes, timeout_s: float) -> bytes:
-        """See PeerCalls.call."""
+        """Call the peer, as `PeerCalls.call` describes."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         asked_at = elapsed_s()
         channel = await self._open_channel(deadline)
         if elapsed_s() - asked_at >= timeout_s:  # the machine was suspended, which the loop's clock does not count
-            raise Unavailable(f"No time was left to call node {self.peer}.")
+            raise Unavailable(f"The deadline passed before the call to node {self.peer} was sent.")
         self._counters.calls_sent += 1
         return await channel.call(name, payload, deadline)
 
     async def close(self, cause: str) -> None:
-        """Dial no more and end the session. Calls that wait fail."""
+        """Stop dialling and close the session. Pending calls fail."""
         self._closed = True
         await self._tasks.cancel_all()
         if self._channel is not None and self._channel.alive:
@@ -188,12 +190,15 @@ class CallLink:
     async def _open_channel(self, deadline: float) -> _Channel:
         while self._channel is None or not self._channel.alive:
             if self._closed:
-                raise Unavailable(f"Calls to node {self.peer} have ended.")
+                raise Unavailable(
+                    f"The connection to node {self.peer} was closed, because it is no longer a peer or this node"
+                    " is stopping."
+                )
             if self._dialing is None:
                 self._dialing = self._tasks.spawn(self._dial(), name=f"peer call dial {self.peer}")
             dialing = self._dialing
             remaining_s = max(0.0, deadline - asyncio.get_running_loop().time())
-            await asyncio.wait({dialing}, timeout=remaining_s)  # shared: one caller's end does not stop it
+            await asyncio.wait({dialing}, timeout=remaining_s)  # shared: one caller's timeout does not cancel the dial
             if not dialing.done():
                 raise Unavailable(f"Node {self.peer} could not be reached in time.")
             failure = DialFailed("stopping") if dialing.cancelled() else dialing.result()

@@ -1,4 +1,4 @@
-"""Serves calls: one task each, within limits, cancelled when its caller is gone or no longer waits."""
+"""The server side of calls: one task per call, within limits, cancelled if the caller disconnects or cancels."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from holdfast.proto.errors import HoldfastError, OutcomeUnknown, Overloaded, Una
 
 @dataclass
 class _Serving:
-    """What one session has in flight."""
+    """The calls in flight on one session."""
 
     tasks: dict[int, asyncio.Task[None]] = field(default_factory=dict)
     request_bytes: int = 0
@@ -43,16 +43,16 @@ class CallServer:
 
     @property
     def in_flight(self) -> int:
-        """Calls that are being served."""
+        """The number of calls being served."""
         return len(self._tasks)
 
     def serve(self, name: str, handler: Handler) -> None:
-        """See PeerCalls.serve. A name has one handler."""
+        """Register the only handler for calls named `name`."""
         assert name not in self._handlers, f"{name} has a handler already"
         self._handlers[name] = handler
 
     async def drain(self) -> None:
-        """Take no more calls, give those in flight a moment to finish, then cancel them."""
+        """Reject new calls, give running calls a short time to finish, then cancel them."""
         self._draining = True
         await self._tasks.wait(self._limits.drain_s)
         await self._tasks.cancel_all()
@@ -60,16 +60,16 @@ class CallServer:
     # SessionOwner
 
     def session_made(self, session: Session) -> None:
-        """A caller came."""
+        """Start tracking a caller's session."""
         self._sessions[session] = _Serving()
 
     def session_closed(self, session: Session) -> None:
-        """The caller is gone, and nobody is left to answer to."""
+        """Cancel the calls of a closed session."""
         for task in self._sessions.pop(session).tasks.values():
             task.cancel()
 
     def session_frame(self, session: Session, payload: bytes) -> None:
-        """A call, or the end of a caller's patience. ValueError: neither."""
+        """Handle a call or a cancellation. Raise ValueError for any other frame."""
         request = decode_request(payload)
         serving = self._sessions[session]
         if not isinstance(request, Call):
@@ -100,44 +100,47 @@ class CallServer:
         if len(serving.tasks) >= self._limits.calls_max or (
             serving.tasks and serving.request_bytes + len(call.payload) > self._limits.call_bytes_max
         ):
-            raise Overloaded(f"Node {self._node_id} serves as many calls of this peer as it may. Try again later.")
+            raise Overloaded(
+                f"Node {self._node_id} has reached its limit of concurrent calls from this peer. Try again later."
+            )
         handler = self._handlers.get(call.name)
         if handler is None:
             raise Unimplemented(
-                f"Node {self._node_id} takes no such call from this node, which runs another version. Ask"
-                f" {self._node_id} itself, or upgrade the older node first."
+                f"Node {self._node_id} does not support this call, because the nodes run different versions."
+                f" Send the request to {self._node_id} directly, or upgrade the older node first."
             )
         return handler
 
     async def _serve(self, session: Session, call: Call, handler: Handler) -> None:
         deadline = asyncio.timeout(min(call.timeout_ms / 1000, self._limits.call_timeout_max_s))
-        answer: Reply | Failure
+        response: Reply | Failure
         try:
             async with deadline:
-                answer = Reply(call.id, await handler(session.peer, call.payload))
+                response = Reply(call.id, await handler(session.peer, call.payload))
         except HoldfastError as error:
-            answer = Failure.of(call.id, error)
+            response = Failure.of(call.id, error)
         except asyncio.CancelledError as error:
             task = asyncio.current_task()
             if task is None or task.cancelling():
                 raise
-            answer = self._failed(call, error)  # something that the handler waited for was cancelled, not the call
+            response = self._failed(call, error)  # something that the handler awaited was cancelled, not the call
         except Exception as error:  # noqa: BLE001  whatever a handler raises, its caller gets an answer
             if deadline.expired() and isinstance(error, TimeoutError):
-                answer = Failure.of(call.id, OutcomeUnknown("The call's time passed while it was being served."))
+                response = Failure.of(call.id, OutcomeUnknown("The call timed out while it was being served."))
             else:
-                answer = self._failed(call, error)
-        frame = encode_message(answer)
+                response = self._failed(call, error)
+        frame = encode_message(response)
         if len(frame) > CALL_FRAME_BYTES_MAX:
-            too_large = HoldfastError(f"The answer is {len(frame)} bytes long; the limit is {CALL_FRAME_BYTES_MAX}.")
+            too_large = HoldfastError(f"The response is {len(frame)} bytes long; the limit is {CALL_FRAME_BYTES_MAX}.")
             frame = encode_message(Failure.of(call.id, too_large))
         session.send(frame)
 
     def _failed(self, call: Call, error: BaseException) -> Failure:
-        """An error that is not of our tree. Its text may hold anything, so neither the caller nor the log sees it."""
+        """Report an unexpected exception. Its text may contain secrets, so it is neither sent nor logged."""
         frames = traceback.extract_tb(error.__traceback__)[-4:]
         where = [f"{frame.filename.rpartition('/')[2]}:{frame.lineno} {frame.name}" for frame in frames]
         self._log.error("peer_call_failed", call=call.name, error=type(error).__name__, where=where)
         return Failure.of(
-            call.id, HoldfastError(f"Node {self._node_id} failed while it served the call. Its log says where.")
+            call.id,
+            HoldfastError(f"Node {self._node_id} failed while serving the call. See that node's log for details."),
         )

@@ -1,4 +1,4 @@
-"""Calls between nodes (forwarded requests, later key hand-over), as their users see them. Bytes in, bytes out."""
+"""The interface for calls between nodes, such as forwarded requests and key handovers. Payloads are opaque bytes."""
 
 from __future__ import annotations
 
@@ -20,13 +20,16 @@ class PeerCalls(Protocol):
         ...
 
     async def call(self, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
-        """Call a member. Raises the error its handler raised; Unavailable when the call was certainly not delivered;
-        OutcomeUnknown when it may have been."""
+        """Call a member and return its response.
+
+        Raises the handler's error, Unavailable if the call was certainly not delivered, or OutcomeUnknown if it may
+        have been.
+        """
         ...
 
 
 def serve_member(calls: PeerCalls, name: str, handle: Handler, on_fatal: Callable[[Fatal], None]) -> None:
-    """Answer calls named `name`; a Fatal error reaches the caller, and then ends this node."""
+    """Serve calls named `name`. A Fatal error is sent to the caller and also stops this node."""
 
     async def answer(caller: str, payload: bytes) -> bytes:
         try:

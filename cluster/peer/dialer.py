@@ -1,4 +1,4 @@
-"""Opens sessions to peers, and keeps a Raft session to one peer open for as long as it is a peer."""
+"""Opens sessions to peers, and maintains a Raft session to each peer for as long as it is a peer."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from holdfast.cluster.peer.tls import Contexts, Kind, describe
 
 
 class DialFailed(Exception):
-    """No session came of a dial, and nothing was sent on it. `cause` is fit for a metric's label."""
+    """A dial failed and nothing was sent. `cause` is suitable as a metric label."""
 
     def __init__(self, cause: str, detail: str = "") -> None:
         super().__init__(f"{cause} ({detail})" if detail else cause)
@@ -24,7 +24,7 @@ class DialFailed(Exception):
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """host:port, an IPv6 host in brackets, as (host, port). Raises ValueError for anything else."""
+    """Split host:port, with an IPv6 host in brackets, into (host, port). Raise ValueError for anything else."""
     host, colon, port = address.rpartition(":")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
@@ -36,7 +36,7 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 class Dialer:
-    """Makes one session at a time out of an address and the name that must be found there."""
+    """Opens a session to an address and verifies that the expected node is there."""
 
     def __init__(
         self,
@@ -47,8 +47,12 @@ class Dialer:
         counters: Counters,
         sessions: set[Session],
     ) -> None:
-        """`contexts` is asked at each dial, so that new certificates count from the next one on. `judge`: of a peer's
-        lineage. `sessions` lists the sessions that have a connection."""
+        """Create a dialer.
+
+        contexts: called on each dial, so that reloaded certificates take effect.
+        judge: accepts or rejects a peer's lineage.
+        sessions: the set of all connected sessions.
+        """
         self._contexts = contexts
         self._judge = judge
         self._sessions = sessions
@@ -56,8 +60,7 @@ class Dialer:
         self._counters = counters
 
     async def dial(self, peer: str, address: str, kind: Kind, owner: SessionOwner) -> Session:
-        """An open session to `peer`. Raises DialFailed; `owner` may have been notified of a session that did not
-        open."""
+        """Return an open session to `peer`. Raises DialFailed, possibly after `owner` was notified of the session."""
         session = Session(
             owner, limits=self._limits, counters=self._counters, sessions=self._sessions, expect=(peer, kind),
             judge=self._judge,
@@ -78,14 +81,14 @@ class Dialer:
                     ssl_shutdown_timeout=self._limits.close_s,
                 )
                 if not session.made and not session.ended:
-                    raise ConnectionResetError  # lost within the handshake
+                    raise ConnectionResetError  # lost during the handshake
                 await session.opened
-        except OSError as error:  # TimeoutError and ssl.SSLError are of this class
+        except OSError as error:  # includes TimeoutError and ssl.SSLError
             raise self._failed(session, *describe(error)) from None
         except asyncio.CancelledError:
             session.abort("cancelled")
             raise
-        except ValueError as error:  # no host name: a label too long, a NUL (UnicodeError is of this class)
+        except ValueError as error:  # an invalid host name, such as an overlong label or a NUL (includes UnicodeError)
             raise self._failed(session, "address", type(error).__name__) from None
         except Exception as error:
             raise self._failed(session, "unforeseen", type(error).__name__) from error
@@ -100,7 +103,7 @@ class Dialer:
 
 
 class RaftLink:
-    """The outgoing Raft session to one peer: dials, reports, and dials again until it is cancelled."""
+    """The outgoing Raft session to one peer. It dials, reports changes and redials until it is cancelled."""
 
     def __init__(
         self,
@@ -124,28 +127,28 @@ class RaftLink:
         self._counters = counters
         self._moved = asyncio.Event()
         self.session: Session | None = None
-        """The open session, while there is one."""
+        """The open session, or None."""
 
     def set_address(self, address: str) -> None:
-        """Dial here from now on. When that is news, the session to the old address is closed."""
+        """Set the address to dial. If it changed, close the session to the old address."""
         if address != self._address:
             self._address = address
             self._moved.set()
             self.drop("address_changed")
 
     def drop(self, cause: str) -> None:
-        """Cut the session, if there is one; it is dialled again."""
+        """Abort the current session, if any; it is then redialled."""
         if self.session is not None:
             self.session.abort(cause)
 
     def send(self, payload: bytes) -> bool:
-        """See Links.send."""
+        """Queue a payload, as `Links.send` describes."""
         sent = self.session is not None and self.session.send(payload)
         self._counters.messages_sent += sent
         return sent
 
     async def run(self) -> None:
-        """Keep the session until cancelled. `on_connected` and `on_disconnected` are called in turn."""
+        """Maintain the session until cancelled. Calls to `on_connected` and `on_disconnected` alternate."""
         unreachable = False
         while True:
             self._moved.clear()
@@ -183,11 +186,11 @@ class RaftLink:
     # SessionOwner
 
     def session_made(self, session: Session) -> None:
-        """Nothing to judge: the dialled session has checked who is there."""
+        """Do nothing: a dialled session has already verified the peer's identity."""
 
     def session_frame(self, session: Session, payload: bytes) -> None:  # noqa: ARG002
-        """Raft sessions are one-way: after the opening nothing may come back."""
+        """Reject the frame: Raft sessions are one-way after the opening frame."""
         raise ValueError("a frame on the sending end of a Raft session")
 
     def session_closed(self, session: Session) -> None:
-        """`run` waits for that itself."""
+        """Do nothing: `run` waits for the session to close."""

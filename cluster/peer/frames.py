@@ -1,4 +1,4 @@
-"""Frames on a session: a 4-byte big-endian length, then that many bytes. Pure: bytes in, bytes out, no sockets."""
+"""Session framing: a 4-byte big-endian length, then that many bytes. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -15,44 +15,44 @@ _HEADER = struct.Struct(">I")
 
 
 class FrameTooLarge(ValueError):
-    """A frame is longer than its session allows. Whoever sent it does not speak this protocol: close the session."""
+    """A frame exceeds its session's limit. The sender violates the protocol, so the session must be closed."""
 
 
 def encode_header(length: int, *, limit: int) -> bytes:
-    """The 4 bytes before a payload of `length` bytes. Raises FrameTooLarge over `limit`."""
+    """Return the 4-byte header for a payload of `length` bytes. Raise FrameTooLarge above `limit`."""
     if length > limit:
         raise FrameTooLarge(f"a frame of {length} bytes is over the limit of {limit}")
     return _HEADER.pack(length)
 
 
 def encode(payload: bytes, *, limit: int) -> bytes:
-    """A payload as a frame. Raises FrameTooLarge over `limit`."""
+    """Return a payload with its header. Raise FrameTooLarge above `limit`."""
     return encode_header(len(payload), limit=limit) + payload
 
 
 class FrameDecoder:
-    """Finds the frames in a stream, however the network split it. Holds at most one unfinished frame."""
+    """Splits a byte stream into frames, however the network divided it. Buffers at most one incomplete frame."""
 
     __slots__ = ("_buffer", "_limit")
 
     def __init__(self, *, limit: int) -> None:
-        """`limit`: the longest payload accepted, in bytes."""
+        """Create a decoder that accepts payloads of up to `limit` bytes."""
         self._buffer = bytearray()
         self._limit = limit
 
     @property
     def buffered(self) -> int:
-        """Bytes held of frames that were not given out yet."""
+        """The number of buffered bytes not yet returned as frames."""
         return len(self._buffer)
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Take the stream's next bytes (at once) and give out the frames that are now complete, in order.
+        """Buffer the stream's next bytes, and return an iterator over the frames that are now complete.
 
-        The iterator raises FrameTooLarge at a header over the limit, after the frames before it; nothing may be fed
-        after that, nor before all frames were taken.
+        The iterator raises FrameTooLarge at an oversized header, after yielding the earlier frames. Do not call `feed`
+        after that, or before the iterator is exhausted.
         """
         if not self._buffer and len(data) - _HEADER.size == int.from_bytes(data[: _HEADER.size]) <= self._limit:
-            return iter((data[_HEADER.size :],))  # one frame, as most come
+            return iter((data[_HEADER.size :],))  # the common case: exactly one frame
         self._buffer += data
         return self._frames()
 

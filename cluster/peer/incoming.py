@@ -1,4 +1,4 @@
-"""Which authenticated peers may have a session here, and which of their sessions counts: the newest of each kind."""
+"""Admission of authenticated incoming sessions. Only a peer's newest session of each kind is active."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from holdfast.cluster.peer.tls import Kind
 
 
 class Incoming:
-    """Owner of all accepted sessions; hands frames on to the handler of their kind."""
+    """Owns all accepted sessions, and dispatches their frames to the handler for their kind."""
 
     def __init__(
         self,
@@ -22,10 +22,12 @@ class Incoming:
         counters: Counters,
         log: QuietLog,
     ) -> None:
-        """`admits`: whether a node may have a session of a kind.
-        `handler`: who takes sessions of a kind; None while nobody does.
-        `lineage`: what every dialling peer is sent.
-        `reached_at`: the address at which this node speaks to a peer, empty while it does not.
+        """Create the owner.
+
+        admits: returns whether a node may open a session of a kind.
+        handler: returns the handler for a kind, or None while there is none.
+        lineage: returns the lineage to send to every peer that connects.
+        reached_at: returns the address of this node's outgoing session to a peer, or an empty string.
         """
         self._admits = admits
         self._handler = handler
@@ -42,22 +44,22 @@ class Incoming:
         return self._sessions
 
     def every(self) -> list[Session]:
-        """The admitted sessions, those that are still closing included."""
+        """Return all admitted sessions, including those that are closing."""
         return list(self._handlers)
 
     def drop(self, peer: str, kind: Kind, cause: str) -> None:
-        """Cut a peer's session of a kind, if there is one."""
+        """Abort a peer's session of a kind, if any."""
         if (session := self._sessions.get((peer, kind))) is not None:
             self._mute(session, cause)
 
     def drop_kind(self, kind: Kind, cause: str) -> None:
-        """Cut all sessions of a kind."""
+        """Abort all sessions of a kind."""
         for peer, other in list(self._sessions):
             if other is kind:
                 self.drop(peer, kind, cause)
 
     def judge_again(self, cause: str) -> None:
-        """The members changed: cut the sessions of those who are none any more."""
+        """Abort the sessions of peers that are no longer admitted, after a membership change."""
         for (peer, kind), session in list(self._sessions.items()):
             if not self._admits(peer, kind):
                 self._mute(session, cause)
@@ -70,7 +72,7 @@ class Incoming:
     # SessionOwner
 
     def session_made(self, session: Session) -> None:
-        """Welcome or refuse; welcoming ends the peer's older session of this kind."""
+        """Accept or reject a session. Accepting it aborts the peer's older session of the same kind."""
         assert session.kind is not None
         handler = self._handler(session.kind)
         if not self._admits(session.peer, session.kind):
@@ -95,15 +97,17 @@ class Incoming:
         session.send(Opening.WELCOME.value + self._lineage())
 
     def _refuse_copy(self, session: Session) -> None:
-        """Two nodes have one identity, as when a machine's image is started beside the machine. The one that is spoken
-        to keeps its session: if they took it from each other in turn, neither would get through."""
+        """Reject a second node with the same identity, such as a clone of a running machine.
+
+        The node that this node dials keeps its session. If the two displaced each other, neither could communicate.
+        """
         self._counters.refusals["runs_twice"] += 1
         self._log.warning(
             "peer_runs_twice",
             cause=session.address,
             about=session.peer,
-            message=f"{session.peer} speaks from {session.address} and from where it is reached: if a copy of its "
-            "machine runs there, end it",
+            message=f"{session.peer} connects from both {session.address} and its known address: if a clone of its"
+            " machine is running at the first, stop the clone",
         )
         session.refuse(Opening.NOT_READY, self._lineage(), "runs_twice")
 
@@ -117,11 +121,11 @@ class Incoming:
         self._log.warning("peer_refused", cause=cause, about=peer)
 
     def session_frame(self, session: Session, payload: bytes) -> None:
-        """On to the kind's handler."""
+        """Pass a frame to the handler for the session's kind."""
         self._handlers[session].session_frame(session, payload)
 
     def session_closed(self, session: Session) -> None:
-        """Forget it, and notify the handler if it was admitted."""
+        """Remove the session, and notify its handler if it was admitted."""
         assert session.kind is not None
         if self._sessions.get((session.peer, session.kind)) is session:
             del self._sessions[session.peer, session.kind]
@@ -138,20 +142,20 @@ class RaftInbox:
     def __init__(
         self, *, on_message: Callable[[str, bytes], None], on_malformed: Callable[[str], None], counters: Counters
     ) -> None:
-        """`on_malformed`: called with a peer whose message `on_message` refused with ValueError."""
+        """Create the handler. `on_malformed` is called with a peer whose message made `on_message` raise ValueError."""
         self._on_message = on_message
         self._on_malformed = on_malformed
         self._counters = counters
 
     def session_made(self, session: Session) -> None:
-        """Nothing to set up."""
+        """Do nothing."""
 
     def session_frame(self, session: Session, payload: bytes) -> None:
-        """A message for consensus."""
+        """Pass a message to consensus."""
         self._counters.messages_received += 1
         self._on_message(session.peer, payload)
 
     def session_closed(self, session: Session) -> None:
-        """A malformed message also costs the session the other way, so that both sides begin anew."""
+        """After a malformed message, also drop the outgoing session, so that both sides start over."""
         if session.cause == "malformed":
             self._on_malformed(session.peer)

@@ -1,7 +1,7 @@
-"""Raft's links between members, as their user sees them: datagram-like, ordered within a session, best effort.
+"""The interface of Raft's links between members: best-effort messages, ordered within a session.
 
-The identity of a peer is the common name of its certificate, never what a message says. `PeerNetwork` implements this
-over mutually authenticated TLS; the simulator implements it over virtual time.
+A peer's identity is the common name of its certificate, never the content of a message. `PeerNetwork` implements this
+interface over mutual TLS, and the simulator implements it in virtual time.
 """
 
 from __future__ import annotations
@@ -13,32 +13,40 @@ OnMessage = Callable[[str, bytes], None]
 """(node id of the sender, payload). Called in the order the sender sent, within one session."""
 
 OnSession = Callable[[str], None]
-"""(node id). A session to this peer came up, or went down."""
+"""Called with the node id of a peer whose session opened or closed."""
 
 
 class Links(Protocol):
-    """One session each way for each peer: a node sends on the session it dialled, and `on_connected`, `on_disconnected`
-    and `send` are about that one. The newest session of a sender mutes its older ones, so that nothing sent over an
-    old session is delivered after `on_connected` of a newer one at the sender. (What the peer sent on its own session
-    is not affected: an answer to an old message may still come.) All methods and callbacks run on the event-loop
-    thread. Callbacks must not block.
+    """Links to all peers, with one session in each direction.
 
-    `on_message` raises ValueError for a malformed message: the sessions with that peer are dropped both ways (and
-    `on_disconnected` follows). Nothing else may be raised by a callback.
+    A node sends on the session that it dialled; `on_connected`, `on_disconnected` and `send` refer to that session. A
+    sender's newest session silences its older ones, so nothing sent on an old session is delivered after the sender's
+    `on_connected` for a newer one. The opposite direction is unaffected, so a response to an old message may still
+    arrive. All methods and callbacks run on the event loop thread, and callbacks must not block.
+
+    `on_message` raises ValueError for a malformed message; both sessions with that peer are then dropped, and
+    `on_disconnected` follows. Callbacks must not raise anything else.
     """
 
     def bind(self, *, on_message: OnMessage, on_connected: OnSession, on_disconnected: OnSession) -> None:
-        """Register the callbacks; once. Incoming sessions of nodes that are neither in `set_peers` nor let in by the
-        network's own rule for unknown nodes are refused; what a node that was let in may say, consensus judges."""
+        """Register the callbacks. Call once.
+
+        Incoming sessions are accepted only from nodes in `set_peers` and those that the network's rule for unknown
+        nodes admits. Consensus decides which of their messages to process.
+        """
         ...
 
     def set_peers(self, peers: Mapping[str, str], guests: Collection[str] = ()) -> None:
-        """The peers to keep a session with: node id -> host:port. Dials these (with back-off, for ever) and stops
-        dialling the others, whose sessions are closed. `guests` are those that are no members by this node's own log:
-        they may send Raft messages, and no calls."""
+        """Maintain sessions with exactly these peers (node id -> host:port), redialling with backoff indefinitely.
+
+        `guests` are the peers that the local log does not list as members. They may send Raft messages but no calls.
+        """
         ...
 
     def send(self, node_id: str, payload: bytes) -> bool:
-        """Queue a payload (at most 16 MiB) for a peer, without blocking. False when there is no session or its buffer
-        is over the limit: the payload is dropped. True promises nothing about delivery."""
+        """Queue a payload (at most 16 MiB) for a peer, without blocking.
+
+        Return False if it was dropped, because there is no session or its buffer is full. True does not guarantee
+        delivery.
+        """
         ...

@@ -1,7 +1,8 @@
-"""Accepts connections on the peer port and turns them into authenticated sessions, however many unknown nodes call.
+"""Accepts connections on the peer port and authenticates them, even during a flood of unknown clients.
 
-asyncio's own server keeps no count of connections that have not finished TLS, so accepting is done here: at the limit
-the oldest unauthenticated connection makes room, which a member's handshake of milliseconds outlives.
+asyncio's server does not count connections that are still in the TLS handshake, so this module accepts them itself. At
+the limit it evicts the oldest unauthenticated connection; a member's handshake takes only milliseconds, so it finishes
+first.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class Listener:
         counters: Counters,
         log: QuietLog,
     ) -> None:
-        """`make_session` is given the connection's number in the order of acceptance."""
+        """Create a listener. `make_session` receives each connection's sequence number in order of acceptance."""
         self._bind = bind
         self._contexts = contexts
         self._make_session = make_session
@@ -51,22 +52,22 @@ class Listener:
 
     @property
     def address(self) -> str:
-        """Where it listens, as host:port."""
+        """The listening address, as host:port."""
         host, port = self._sockets[0].getsockname()[:2]
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     @property
     def handshakes(self) -> int:
-        """Connections that are not authenticated yet."""
+        """The number of connections that are not authenticated yet."""
         return len(self._waiting)
 
     async def start(self) -> None:
-        """Listen on every address that `bind` means. Raises FailedPrecondition when that cannot be done."""
+        """Listen on every address that `bind` resolves to. Raise FailedPrecondition on failure."""
         loop = asyncio.get_running_loop()
         host, port = split_address(self._bind)
         try:
-            found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-            for family, _, _, _, address in dict.fromkeys(found):
+            addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+            for family, _, _, _, address in dict.fromkeys(addresses):
                 self._sockets.append(_listening(family, address))
         except OSError as error:
             self._close_sockets()
@@ -88,9 +89,10 @@ class Listener:
             sock.close()
 
     def _accept(self, sock: socket.socket) -> None:
-        """Accept one connection; the loop calls again when there are more.
+        """Accept one connection; the event loop calls again if there are more.
 
-        (A reader, not `sock_accept`: that one loses a connection when it is cancelled at the wrong moment.)"""
+        This uses a reader callback because `sock_accept` loses a connection if it is cancelled at the wrong moment.
+        """
         try:
             connection, address = sock.accept()
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -126,7 +128,7 @@ class Listener:
                     ssl_handshake_timeout=self._limits.handshake_timeout_s,
                     ssl_shutdown_timeout=self._limits.close_s,
                 )
-        except OSError as error:  # TimeoutError and ssl.SSLError are of this class
+        except OSError as error:  # includes TimeoutError and ssl.SSLError
             cause, detail = describe(error)
             self._refused(cause, host, detail)
             return

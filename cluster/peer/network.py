@@ -1,6 +1,6 @@
-"""The peer network of a node: Raft's links and calls between nodes, over one mutually authenticated TLS 1.3 port.
+"""A node's peer network: Raft links and calls between nodes, over one mutual TLS 1.3 port.
 
-This is the wiring; each part has its own file. See DESIGN.md beside this one.
+This module wires together the other modules of the package. See DESIGN.md.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from holdfast.cluster.peer.tls import Contexts, Kind, PeerTls, load_contexts, re
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 REMOTE_CONNECT_S = 5.0
-"""How long it may take to open a session to a node of another cluster, which may be far away."""
+"""The connect timeout for a node of another cluster, which may be far away."""
 
 
 class _Life(enum.Enum):
@@ -46,15 +46,17 @@ def _nobody_else(_node_id: str, _kind: Kind) -> bool:
 
 
 class PeerNetwork:
-    """Implements `Links` and `PeerCalls`. All methods are called from the event-loop thread.
+    """Implements `Links` and `PeerCalls`. All methods are called from the event loop thread.
 
     node_id: the common name of this node's certificate.
-    bind: host:port to listen on.
-    allow: whether a node that is not among the peers may have incoming sessions of this kind.
-    lineage: what this node sends every peer that dials it.
-    judge: whether it may speak to a peer of such a lineage.
-    jitter: numbers in [0, 1), for the back-off; from the system by default.
-    Construction reads the TLS files: FailedPrecondition when they cannot be used, InvalidArgument for a bad `bind`.
+    bind: the host:port to listen on.
+    allow: returns whether a node that is not a peer may open an incoming session of a kind.
+    lineage: returns the lineage to send to every peer that connects.
+    judge: returns whether this node may talk to a peer with a given lineage.
+    jitter: returns numbers in [0, 1) for the backoff; system randomness by default.
+
+    The constructor reads the TLS files. It raises FailedPrecondition if they are unusable, and InvalidArgument for an
+    invalid `bind`.
     """
 
     def __init__(
@@ -72,7 +74,7 @@ class PeerNetwork:
         try:
             split_address(bind)
         except ValueError as error:
-            raise InvalidArgument(f"The cluster port's address: {error}.", field="cluster.bind") from None
+            raise InvalidArgument(f"The cluster port's address is invalid: {error}.", field="cluster.bind") from None
         self._node_id = node_id
         self._tls = tls
         self._allow = allow
@@ -119,20 +121,20 @@ class PeerNetwork:
     # Links
 
     def bind(self, *, on_message: OnMessage, on_connected: OnSession, on_disconnected: OnSession) -> None:
-        """See Links.bind. Until then peers' Raft sessions are turned away, and they dial again."""
+        """Register the callbacks. Until then, incoming Raft sessions are rejected and the peers redial."""
         assert self._inbox is None, "bind is called once"
         self._on_connected, self._on_disconnected = on_connected, on_disconnected
         self._inbox = RaftInbox(on_message=on_message, on_malformed=self._drop_link, counters=self._counters)
         self._follow_peers()
 
     def set_peers(self, peers: Mapping[str, str], guests: Collection[str] = ()) -> None:
-        """See Links.set_peers. Incoming sessions of those who are no longer peers, nor allowed, are cut."""
+        """Set the peers, and abort the incoming sessions of nodes that are no longer peers or allowed."""
         self._peers = {node_id: address for node_id, address in peers.items() if node_id != self._node_id}
         self._guests = frozenset(guests)
         self._follow_peers()
 
     def send(self, node_id: str, payload: bytes) -> bool:
-        """See Links.send. Raises ValueError for a payload over RAFT_FRAME_BYTES_MAX."""
+        """Queue a payload, as `Links.send` describes. Raise ValueError above RAFT_FRAME_BYTES_MAX."""
         if len(payload) > RAFT_FRAME_BYTES_MAX:
             raise FrameTooLarge(f"a message of {len(payload)} bytes is over the limit of {RAFT_FRAME_BYTES_MAX}")
         link = self._raft_links.get(node_id)
@@ -141,12 +143,14 @@ class PeerNetwork:
     # PeerCalls
 
     def serve(self, name: str, handler: Handler) -> None:
-        """See PeerCalls.serve."""
         self._calls.serve(name, handler)
 
     async def call(self, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
-        """See PeerCalls.call. Also raises Overloaded when too many calls to the peer are in flight and InvalidArgument
-        when the payload does not fit a frame; nothing was sent then."""
+        """Call a member, as `PeerCalls.call` describes.
+
+        Also raises, before sending anything, Overloaded if too many calls to the peer are in flight and InvalidArgument
+        if the payload does not fit in a frame.
+        """
         link = self._call_links.get(node_id)
         if link is None:
             raise Unavailable(f"Node {node_id} is not among the peers of node {self._node_id}.")
@@ -155,23 +159,25 @@ class PeerNetwork:
     # Other clusters
 
     def trust(self, authorities: str) -> None:
-        """Let the nodes in that other clusters' authorities (PEM) vouch for, for the calls of `serve_remote` alone;
-        empty for nobody. Sessions of such nodes end, and those that are still trusted come again.
+        """Trust these CA certificates (PEM; empty for none) of other clusters, for the calls of `serve_remote` only.
 
-        Raises FailedPrecondition, and changes nothing, when a certificate cannot be used."""
+        A change aborts all remote sessions, and nodes that are still trusted reconnect. Raise FailedPrecondition,
+        without any change, if a certificate is unusable.
+        """
         if authorities != self._authorities:
             self._contexts = load_contexts(self._tls, self._node_id, authorities)
             self._authorities = authorities
             self._incoming.drop_kind(Kind.REMOTE, "trust_changed")
 
     def serve_remote(self, name: str, handler: Handler) -> None:
-        """Register the handler of a call that nodes of other clusters may make. The caller's name ends in what vouches
-        for it: see `tls.of_other_cluster`."""
+        """Register a handler for calls from other clusters. Caller names end as `tls.of_other_cluster` describes."""
         self._remote_calls.serve(name, handler)
 
     def remote(self, authorities: str, nodes: Mapping[str, str]) -> RemoteCluster:
-        """Calls to the nodes of another cluster, given with their addresses. To be closed. Raises
-        FailedPrecondition."""
+        """Return a client for another cluster's nodes (id -> address), which the caller closes.
+
+        Raises FailedPrecondition.
+        """
         contexts = remote_contexts(self._tls, authorities)
         limits = replace(self._limits, connect_timeout_s=REMOTE_CONNECT_S, handshake_timeout_s=REMOTE_CONNECT_S)
         dialer = Dialer(
@@ -184,11 +190,11 @@ class PeerNetwork:
             }
         )
 
-    # Life
+    # Lifecycle
 
     @property
     def address(self) -> str:
-        """Where the started node listens, as host:port; the port is the real one when `bind` said 0."""
+        """The listening address as host:port, with the actual port if `bind` specified 0."""
         return self._listener.address
 
     async def start(self) -> None:
@@ -200,8 +206,10 @@ class PeerNetwork:
         self._follow_peers()
 
     async def stop(self) -> None:
-        """Close the port, let calls that are being served finish for a moment, end every session. Returns when nothing
-        is left: no task, no socket. Does nothing when it is not running."""
+        """Close the port, briefly let running calls finish, and close every session.
+
+        On return, no task or socket remains. Does nothing if the network is not running.
+        """
         if self._life is not _Life.RUNNING:
             return
         self._life = _Life.STOPPED
@@ -218,14 +226,15 @@ class PeerNetwork:
         self._log.info("peer_port_closed")
 
     def reload_certificates(self) -> None:
-        """Read the TLS files again; new sessions use them, those that are open stay.
+        """Reload the TLS files for new sessions; open sessions are unaffected.
 
-        Raises FailedPrecondition, and keeps what it has, when they cannot be used."""
+        Raise FailedPrecondition, and keep the current certificates, if the files are unusable.
+        """
         self._contexts = load_contexts(self._tls, self._node_id, self._authorities)
         self._log.info("peer_certificates_reloaded", not_after_s=self._contexts.not_after_s)
 
     def stats(self) -> PeerStats:
-        """The counters now."""
+        """Return the current counters."""
         counters, calls = self._counters, self._call_links.values()
         dialled = [link.session for link, _ in self._raft_links.values()] + [link.session for link in calls]
         return PeerStats(
@@ -246,14 +255,14 @@ class PeerNetwork:
             certificate_not_after_s=self._contexts.not_after_s,
         )
 
-    # Parts
+    # Wiring
 
     def _current_contexts(self) -> Contexts:
         return self._contexts
 
     def _admits(self, node_id: str, kind: Kind) -> bool:
         if kind is Kind.REMOTE:
-            return True  # its certificate says all that there is to say
+            return True  # its verified certificate is sufficient
         if node_id == self._node_id:
             return False
         known = node_id in self._peers and (kind is Kind.RAFT or node_id not in self._guests)
@@ -288,7 +297,7 @@ class PeerNetwork:
         self._on_connected(peer)
 
     def _follow_peers(self) -> None:
-        """Make the links and sessions what `set_peers` last said."""
+        """Update the links and sessions to match the last `set_peers`."""
         self._incoming.judge_again("no_longer_a_peer")
         if self._life is not _Life.RUNNING:
             return
@@ -337,8 +346,8 @@ class PeerNetwork:
         )
 
     async def _end_sessions(self) -> None:
-        """A goodbye to every peer; those that do not take it in time are cut."""
-        await asyncio.sleep(0)  # transports that were cut close their sockets in the loop's next turn
+        """Close every session gracefully, and abort those that do not close in time."""
+        await asyncio.sleep(0)  # aborted transports close their sockets in the next loop iteration
         for session in list(self._sessions):
             session.close("stopping")
         closings = [asyncio.ensure_future(session.closed.wait()) for session in self._sessions]

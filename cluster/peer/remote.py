@@ -1,4 +1,4 @@
-"""Calls between the nodes of different clusters, as their users see them, and the way to another cluster."""
+"""Calls between the nodes of different clusters: the interfaces and the client."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ from holdfast.proto.errors import Unavailable
 
 
 class OtherCluster(Protocol):
-    """The nodes of another cluster, any of which can answer. To be closed."""
+    """A client for another cluster, any of whose nodes can serve a call. It must be closed."""
 
     @property
     def nodes(self) -> Sequence[str]:
-        """Their ids."""
+        """The ids of the cluster's nodes."""
         ...
 
     async def call(self, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
-        """See PeerCalls.call."""
+        """Call a node, as `PeerCalls.call` describes."""
         ...
 
     async def close(self) -> None:
-        """End all sessions. Calls that wait fail."""
+        """Close all sessions. Pending calls fail."""
         ...
 
 
 class OtherClusters(Protocol):
-    """Calls between clusters. See PeerNetwork."""
+    """Calls between clusters. PeerNetwork implements and documents the methods."""
 
     def trust(self, authorities: str) -> None: ...
 
@@ -39,23 +39,20 @@ class OtherClusters(Protocol):
 
 
 class RemoteCluster:
-    """An OtherCluster over the peer port. Made by `PeerNetwork.remote`."""
+    """An OtherCluster over the peer port, created by `PeerNetwork.remote`."""
 
     def __init__(self, links: Mapping[str, CallLink]) -> None:
         self._links = links
 
     @property
     def nodes(self) -> Sequence[str]:
-        """See OtherCluster."""
         return tuple(self._links)
 
     async def call(self, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
-        """See OtherCluster."""
         link = self._links.get(node_id)
         if link is None:
-            raise Unavailable(f"Node {node_id} is not known to be one of the other cluster.")
+            raise Unavailable(f"Node {node_id} is not a known node of the other cluster.")
         return await link.call(name, payload, timeout_s)
 
     async def close(self) -> None:
-        """See OtherCluster."""
         await asyncio.gather(*(link.close("stopping") for link in self._links.values()))

@@ -1,8 +1,8 @@
-"""One connection between two nodes, as an asyncio protocol: identity, frames in, frames out, and how it ends.
+"""One connection between two nodes, as an asyncio protocol: authentication, framing and closing.
 
-A session opens in three steps: TLS proves both ends; each checks the other's common name; the accepting end sends an
-opening frame. Only then does the dialling end call it open, because in TLS 1.3 a client is done before the server has
-looked at its certificate. A session that has ended is mute: nothing of it is delivered any more.
+A session opens in three steps: TLS authenticates both ends, each end checks the other's common name, and the accepting
+end sends an opening frame. The dialling end treats the session as open only then, because a TLS 1.3 client finishes its
+handshake before the server has checked its certificate. An ended session delivers nothing more.
 """
 
 from __future__ import annotations
@@ -20,16 +20,14 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters
 from holdfast.cluster.peer.tls import Kind, describe, identity, of_other_cluster
 
-# What a session has yet to send: a bounded byte queue that knows which of its bytes have left. Pure.
-
 
 class Outbox:
-    """Frames in, chunks out. Positions count bytes since the session began."""
+    """A session's bounded send queue, which tracks how many bytes have left. Positions are offsets in the stream."""
 
     __slots__ = ("_limit", "_pieces", "size", "taken")
 
     def __init__(self, *, limit: int) -> None:
-        """`limit`: bytes that may wait. An empty outbox takes one frame of any length."""
+        """Create a queue of up to `limit` bytes. An empty queue accepts one frame of any length."""
         self._limit = limit
         self._pieces: deque[bytes | memoryview] = deque()
         self.size = 0
@@ -41,7 +39,7 @@ class Outbox:
         return self.taken + self.size
 
     def fits(self, length: int) -> bool:
-        """Whether `length` more bytes may wait."""
+        """Return whether `length` more bytes fit."""
         return self.size == 0 or self.size + length <= self._limit
 
     def append(self, *pieces: bytes) -> None:
@@ -70,12 +68,12 @@ class Outbox:
         return chunk
 
     def clear(self) -> None:
-        """Forget what waits, without counting it as taken."""
+        """Discard the queued bytes without counting them as taken."""
         self._pieces.clear()
         self.size = 0
 
 
-_CHUNK_BYTES = 256 * 1024  # what is handed to the transport at a time; more would only wait there
+_CHUNK_BYTES = 256 * 1024  # passed to the transport at a time; more would only be buffered there
 
 
 OPENING_BYTES_MAX = 2048
@@ -83,8 +81,7 @@ OPENING_BYTES_MAX = 2048
 
 
 class Opening(enum.Enum):
-    """How the accepting end's first frame begins. The rest of it is the end's lineage, bytes that only consensus
-    reads."""
+    """The first byte of the accepting end's opening frame. The rest is its lineage, which only consensus interprets."""
 
     WELCOME = b"\x00"
     NOT_A_MEMBER = b"\x01"
@@ -92,37 +89,37 @@ class Opening(enum.Enum):
 
 
 Judge = Callable[[str, bytes], bool]
-"""(node id of a dialled peer, its lineage). Whether this node may speak to it; asked before anything is sent."""
+"""Called with a dialled peer's node id and lineage before anything is sent. Returns whether to accept the peer."""
 
 
 def anyone(_peer: str, _lineage: bytes) -> bool:
-    """The judge that refuses nobody."""
+    """Accept every peer."""
     return True
 
 
 class SessionOwner(Protocol):
-    """What a session reports to its owner, always from the event-loop thread, in this order."""
+    """The callbacks of a session, called in this order on the event loop thread."""
 
     def session_made(self, session: Session) -> None:
-        """The peer is authenticated: `session.peer` and `session.kind` are its identity. Judge it now."""
+        """Accept or reject an authenticated session, identified by `session.peer` and `session.kind`."""
         ...
 
     def session_frame(self, session: Session, payload: bytes) -> None:
-        """A frame came. ValueError from here says that it is malformed: the session is dropped."""
+        """Handle a frame. Raise ValueError if it is malformed, which drops the session."""
         ...
 
     def session_closed(self, session: Session) -> None:
-        """The session is gone; `session.cause` says why. Called once for each session that was made."""
+        """Handle the end of a session, for the reason in `session.cause`. Called once after each `session_made`."""
         ...
 
 
 class Session(asyncio.Protocol):
-    """See the module.
+    """One connection to a peer.
 
-    `expect`: for a dialled session the peer and kind it must have; None for an accepted one.
-    `judge`: of a dialled peer's lineage.
-    `sequence`: orders accepted connections by the time they were accepted.
-    `sessions`: where it is listed while it has a connection.
+    sessions: the set that contains this session while it is connected.
+    expect: the required peer and kind of a dialled session; None for an accepted one.
+    judge: accepts or rejects a dialled peer's lineage.
+    sequence: the order in which connections were accepted.
     """
 
     def __init__(
@@ -171,12 +168,14 @@ class Session(asyncio.Protocol):
         return self._outbox.end
 
     def has_left(self, position: int) -> bool:
-        """Whether any byte from `position` on may have reached the network."""
+        """Return whether any byte at or after `position` may have reached the network."""
         return self._outbox.taken > position
 
     def send(self, payload: bytes) -> bool:
-        """Queue a frame. False when the session has ended, or is dropped now because too much waits on it.
-        Raises FrameTooLarge over the kind's limit."""
+        """Queue a frame. Return False if the session has ended, or is dropped now because its buffer is full.
+
+        Raise FrameTooLarge above the limit for the session's kind.
+        """
         if self.ended or self._transport is None or self.kind is None:
             return False
         header = encode_header(len(payload), limit=self.kind.frame_bytes_max)
@@ -185,26 +184,26 @@ class Session(asyncio.Protocol):
             return False
         self._outbox.append(header, payload)
         if not self._flush_scheduled and not self._paused:
-            # Frames queued in the same turn of the loop leave as one TLS record and one system call.
+            # Frames queued in one loop iteration are sent as one TLS record, with one system call.
             self._flush_scheduled = True
             self._loop.call_soon(self._flush)
         return True
 
     def abort(self, cause: str, detail: str = "") -> None:
-        """End the session at once: it is mute from here on, and what waits is lost."""
+        """End the session immediately. Nothing more is delivered, and queued frames are lost."""
         self._end(cause, detail)
         if self._transport is not None:
             cut(self._transport)
 
     def close(self, cause: str) -> None:
-        """End the session in good order: mute from here on, but what waits is still sent, for a short time."""
+        """End the session gracefully. Nothing more is delivered, but queued frames are still sent for a short time."""
         self._flush()
         self._end(cause, "")
         if self._transport is not None:
             self._transport.close()
 
     def refuse(self, opening: Opening, lineage: bytes, cause: str) -> None:
-        """End an accepted session that was not welcomed, and send the peer the reason."""
+        """Reject an incoming session, and send the peer the reason."""
         assert self._transport is not None
         assert opening is not Opening.WELCOME
         self._end(cause, "")
@@ -229,29 +228,29 @@ class Session(asyncio.Protocol):
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """TLS is done, and the peer's certificate is of the cluster CA."""
+        """Identify the peer, after TLS has verified its certificate against a trusted CA."""
         self._transport = cast("asyncio.Transport", transport)
         self._sessions.add(self)
-        if self.ended:  # the dial was given up meanwhile
+        if self.ended:  # the dial was abandoned meanwhile
             cut(self._transport)
             return
         tune(transport.get_extra_info("socket"), self._limits)
         self.address = transport.get_extra_info("peername")[0]
         self.peer, self.kind = identity(self._transport)
-        if self.kind is Kind.REMOTE and self._expect is None:  # two clusters may have nodes of one name
+        if self.kind is Kind.REMOTE and self._expect is None:  # nodes of different clusters may have the same name
             self.peer += of_other_cluster(self._transport)
         if self.kind is None or not self.peer:
             self.abort("protocol" if self.peer else "no_identity")
             return
         if self._expect is not None and self._expect != (self.peer, self.kind):
-            self.abort("wrong_identity", f"it is {self.peer!r}")
+            self.abort("wrong_identity", f"the certificate names {self.peer!r}")
             return
         self._decoder = FrameDecoder(limit=self.kind.frame_bytes_max)
         self.made = True
         self._owner.session_made(self)
 
     def data_received(self, data: bytes) -> None:
-        """Bytes of the stream, split anywhere."""
+        """Decode and deliver the complete frames in the received bytes."""
         if self.ended or self._decoder is None:
             return
         self._counters.bytes_received += len(data)
@@ -273,28 +272,29 @@ class Session(asyncio.Protocol):
 
     def _open(self, payload: bytes) -> None:
         if len(payload) > OPENING_BYTES_MAX:
-            raise ValueError("an opening that is too long")
+            raise ValueError("the opening frame is too long")
         opening = Opening(payload[:1])  # ValueError: not an opening
         if not self._judge(self.peer, payload[1:]):
             self.abort(
-                "other_lineage", "this node has ended, or the peer's cluster was recovered apart from this node's"
+                "other_lineage",
+                "this node has stopped, or the peer's cluster was recovered separately from this node's",
             )
         elif opening is Opening.WELCOME:
             self.opened.set_result(None)
         else:
-            self.abort(opening.name.lower(), "the peer says so")
+            self.abort(opening.name.lower(), "rejected by the peer")
 
     def pause_writing(self) -> None:
-        """The transport holds enough."""
+        """Stop writing while the transport's buffer is full."""
         self._paused = True
 
     def resume_writing(self) -> None:
-        """The transport has room again."""
+        """Resume writing."""
         self._paused = False
         self._flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The connection is gone, whoever ended it."""
+        """Clean up after either side closed the connection."""
         self._end(*describe(exc))
         self._outbox.clear()
         self._transport = None
@@ -306,13 +306,13 @@ class Session(asyncio.Protocol):
 
 
 def cut(transport: asyncio.Transport) -> None:
-    """End a connection at once."""
-    with contextlib.suppress(AttributeError):  # asyncio of Python 3.11.2, where it was ended and then closed before
+    """Abort a connection."""
+    with contextlib.suppress(AttributeError):  # raised by Python 3.11.2 if the transport was already closed
         transport.abort()
 
 
 def tune(sock: Any, limits: PeerLimits) -> None:
-    """No delay for small messages, and a dead peer is noticed in seconds, whether bytes are under way or not."""
+    """Disable Nagle's algorithm, and detect a dead peer within seconds on both busy and idle connections."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, limits.user_timeout_ms)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -1,4 +1,4 @@
-"""The limits of the peer network, in one place. Every queue, wait and count between nodes has one (law 6)."""
+"""The limits of the peer network. Every queue, wait and count between nodes is bounded (law 6)."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ MIB = 1024 * 1024
 
 @dataclass(frozen=True, kw_only=True)
 class PeerLimits:
-    """Seconds end in `_s`, bytes in `_bytes`, the rest are counts. The defaults suit nodes within one region.
+    """Names end in `_s` for seconds and `_bytes` for sizes. The defaults suit nodes within one region.
 
-    connect_timeout_s: for a dial as a whole: name look-up, TCP, TLS, and the peer's welcome.
+    connect_timeout_s: for a whole dial: name lookup, TCP, TLS and the peer's opening frame.
     handshake_timeout_s: for an incoming connection to become an authenticated session.
-    backoff_min_s, backoff_max_s: between dials of one peer; doubles, with jitter over its upper half.
-    call_backoff_max_s: the same for call sessions, whose callers wait for it.
+    backoff_min_s, backoff_max_s: the range of the exponential backoff between dials, with jitter over its upper half.
+    call_backoff_max_s: the maximum backoff for call sessions, whose callers wait for it.
     user_timeout_ms: how long sent bytes may stay unacknowledged before the kernel drops the connection (RFC 5482).
-    keepalive_idle_s, keepalive_interval_s, keepalive_probes: find a dead peer behind an idle session.
-    handshakes_max: unauthenticated connections at a time; one more evicts the oldest.
-    write_buffer_bytes: what may wait on a session; beyond it the session is dropped.
-    calls_max, call_bytes_max: calls in flight on one session, and their requests' bytes, at the serving end.
-    call_timeout_max_s: the longest time a caller may ask for.
-    drain_s: how long `stop` lets calls that are being served finish.
-    close_s: how long a session may take to say goodbye before it is cut.
-    log_interval_s: at most one line of a kind and cause in this time.
+    keepalive_idle_s, keepalive_interval_s, keepalive_probes: TCP keepalive, which detects a dead idle peer.
+    handshakes_max: concurrent unauthenticated connections; a further one evicts the oldest.
+    write_buffer_bytes: the send queue of a session; the session is dropped if it overflows.
+    calls_max, call_bytes_max: concurrent calls on one session, and their total request size at the server.
+    call_timeout_max_s: the longest timeout that a caller may request.
+    drain_s: how long `stop` lets running calls finish.
+    close_s: how long a graceful close may take before the session is aborted.
+    log_interval_s: the minimum interval between log lines with the same event and cause.
     """
 
     connect_timeout_s: float = 1.0

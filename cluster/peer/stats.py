@@ -1,4 +1,4 @@
-"""What the peer network counts, for metrics, and how it logs without flooding."""
+"""The peer network's counters for metrics, and its rate-limited logging."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ _KEYS_MAX = 1024
 
 @dataclass(frozen=True, kw_only=True)
 class PeerStats:
-    """A snapshot. Bytes are of frames, without TLS. Causes are a small fixed set of words, fit for a metric's label.
+    """A snapshot of the counters. Byte counts exclude TLS overhead. Causes are a small fixed set, usable as labels.
 
-    sessions_outgoing, sessions_incoming: live now; Raft and call sessions together.
-    handshakes: connections now that are not authenticated yet.
+    sessions_outgoing, sessions_incoming: open Raft and call sessions.
+    handshakes: connections that are not authenticated yet.
     refusals: incoming connections that did not become sessions, by cause.
     dial_failures: dials that did not become sessions, by cause.
     closed: sessions that ended, by cause.
-    certificate_not_after_s: when this node's certificate ends, in seconds since the epoch.
+    certificate_not_after_s: when this node's certificate expires, as Unix time in seconds.
     """
 
     sessions_outgoing: int
@@ -57,8 +57,10 @@ class Counters:
 
 
 class QuietLog:
-    """Warnings that an unknown node or a dead peer can cause at will: one line per kind and cause in each interval,
-    with the number of those left out since the last."""
+    """A rate-limited log for events that an unknown node or a dead peer can trigger repeatedly.
+
+    It writes one line per event and cause in each interval, with the number of lines suppressed since the last.
+    """
 
     def __init__(
         self, log: structlog.typing.FilteringBoundLogger, *, clock: Callable[[], float], interval_s: float
@@ -73,7 +75,7 @@ class QuietLog:
         self._say(self._log.warning, event, cause, about, fields)
 
     def info(self, event: str, *, about: str, **fields: Any) -> None:
-        """As `warning`, for what is no reason to worry."""
+        """Log like `warning`, at the info level."""
         self._say(self._log.info, event, "", about, fields)
 
     def _say(self, say: Callable[..., Any], event: str, cause: str, about: str, fields: dict[str, Any]) -> None:

@@ -1,4 +1,4 @@
-"""Background tasks that are never lost: held while they run, their failures reported, all gone after `cancel_all`."""
+"""A set of background tasks that holds references to them, reports their failures and cancels them together."""
 
 from __future__ import annotations
 

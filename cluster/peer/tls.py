@@ -1,7 +1,7 @@
-"""Who a peer is: TLS 1.3 both ways with certificates of the cluster CA, and the common name of a verified certificate.
+"""Peer authentication: mutual TLS 1.3 with certificates from the cluster CA, identified by their common name.
 
-Host names are not checked: a member is its key, not its address. The common name is checked instead, by both ends and
-before a byte of a frame is parsed.
+Host names are not checked, because a member is identified by its key and not by its address. Both ends check the common
+name instead, before any frame is parsed.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_
 from holdfast.proto.errors import FailedPrecondition
 
 REMOTE_NAME = "remote.holdfast"
-"""The server name (SNI) by which nodes of another cluster ask for the certificates that count for them."""
+"""The server name (SNI) with which nodes of another cluster select the TLS context that trusts their CAs."""
 
 
 class Kind(enum.Enum):
-    """What a session carries; the value is its ALPN protocol (RFC 7301). REMOTE: calls of another cluster's nodes."""
+    """The type of a session; the value is its ALPN protocol (RFC 7301). REMOTE carries calls from other clusters."""
 
     RAFT = "holdfast-raft/1"
     CALL = "holdfast-call/1"
@@ -36,7 +36,7 @@ class Kind(enum.Enum):
 
     @property
     def server_name(self) -> str:
-        """What the dialling end asks for; members ask for nothing."""
+        """The server name that the dialling end sends; empty between members."""
         return REMOTE_NAME if self is Kind.REMOTE else ""
 
     @property
@@ -56,8 +56,10 @@ class PeerTls:
 
 @dataclass(frozen=True)
 class Contexts:
-    """The TLS contexts made from one reading of the files. `not_after_s`: the certificate's end, in epoch seconds.
-    Whoever asks for REMOTE_NAME gets a context that trusts the authorities of other clusters, and nothing else."""
+    """The TLS contexts from one load of the files. `not_after_s` is the certificate's expiry, as Unix time.
+
+    A client that sends REMOTE_NAME gets a context that trusts only the CAs of other clusters.
+    """
 
     server: ssl.SSLContext
     clients: dict[Kind, ssl.SSLContext]
@@ -65,9 +67,10 @@ class Contexts:
 
 
 def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts:
-    """Read the files. authorities: PEM certificates of the CAs of other clusters whose nodes may call.
+    """Load the TLS files. `authorities` holds the PEM CA certificates of other clusters whose nodes may call.
 
-    Raises FailedPrecondition when one cannot be used, or the certificate is not `node_id`'s."""
+    Raise FailedPrecondition if a file is unusable or the certificate is not for `node_id`.
+    """
     try:
         own = x509.load_pem_x509_certificate(tls.cert_file.read_bytes())
     except OSError as error:
@@ -77,11 +80,11 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts
     names = [name.value for name in own.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if names != [node_id]:
         raise FailedPrecondition(
-            f"The certificate {tls.cert_file} is of {names!r}, and this node is {node_id!r}. Its common name must be"
-            " the node id: issue a certificate for this node, or correct node_id."
+            f"The certificate {tls.cert_file} was issued to {names!r}, but this node is {node_id!r}. Its"
+            " common name must be the node id: issue a certificate for this node, or correct node_id."
         )
     server = _context(ssl.PROTOCOL_TLS_SERVER, tls)
-    server.num_tickets = 0  # a resumed session would outlive the certificate it was made with
+    server.num_tickets = 0  # a resumed session could outlive its certificate
     members = (Kind.RAFT, Kind.CALL)
     server.set_alpn_protocols([kind.value for kind in members])
     remote = _context(ssl.PROTOCOL_TLS_SERVER, tls, authorities) if authorities else None
@@ -103,15 +106,14 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts
 
 
 def remote_contexts(tls: PeerTls, authorities: str) -> Contexts:
-    """What this node dials another cluster with, whose nodes `authorities` (PEM) vouch for. Raises
-    FailedPrecondition."""
+    """Return the contexts for dialling a cluster with the CAs `authorities` (PEM). Raises FailedPrecondition."""
     context = _context(ssl.PROTOCOL_TLS_CLIENT, tls, authorities)
     context.set_alpn_protocols([Kind.REMOTE.value])
     return Contexts(context, {Kind.REMOTE: context}, 0.0)
 
 
 def _context(protocol: int, tls: PeerTls, authorities: str = "") -> ssl.SSLContext:
-    """authorities: PEM, in place of the cluster CA."""
+    """Create a context that trusts the cluster CA, or instead the PEM `authorities` if they are given."""
     context = ssl.SSLContext(protocol)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
@@ -138,11 +140,11 @@ def _context(protocol: int, tls: PeerTls, authorities: str = "") -> ssl.SSLConte
 
 
 def _no_password() -> str:
-    return ""  # without it OpenSSL would ask on the terminal
+    return ""  # otherwise OpenSSL would prompt on the terminal
 
 
 def identity(transport: asyncio.Transport) -> tuple[str, Kind | None]:
-    """The peer's node id (empty when the certificate has not exactly one common name) and what ALPN agreed on."""
+    """Return the peer's node id (empty unless its certificate has exactly one common name) and the ALPN kind."""
     certificate: dict[str, Any] = transport.get_extra_info("peercert") or {}
     names = [value for part in certificate.get("subject", ()) for key, value in part if key == "commonName"]
     chosen = transport.get_extra_info("ssl_object").selected_alpn_protocol()
@@ -151,13 +153,15 @@ def identity(transport: asyncio.Transport) -> tuple[str, Kind | None]:
 
 
 def fingerprint(certificate: bytes) -> str:
-    """Some digits of the SHA-256 of a certificate in DER."""
+    """Return the first 32 hex digits of the SHA-256 of a DER certificate."""
     return hashlib.sha256(certificate).hexdigest()[:32]
 
 
 def of_other_cluster(transport: asyncio.Transport) -> str:
-    """What tells the peer from nodes of the same name in other clusters, and after the last @ which trusted certificate
-    vouches for it."""
+    """Return the suffix "@PEER@ANCHOR": the fingerprints of the peer's certificate and of its trust anchor.
+
+    It distinguishes the peer from nodes with the same name in other clusters.
+    """
     session = transport.get_extra_info("ssl_object")
     if hasattr(session, "get_verified_chain"):  # from Python 3.13 on
         anchor = session.get_verified_chain()[-1]
@@ -167,24 +171,26 @@ def of_other_cluster(transport: asyncio.Transport) -> str:
 
 
 def certificates(content: bytes) -> str:
-    """The certificates of a PEM file without what people and programs write beside them: comments in any encoding, a
-    byte-order mark. OpenSSL takes a file with those, and no text. Raises FailedPrecondition when there are none."""
+    """Return only the certificates of a PEM file. Raise FailedPrecondition if there are none.
+
+    Comments in any encoding and a byte-order mark are dropped: OpenSSL accepts them in a file, but not in a string.
+    """
     try:
-        found = x509.load_pem_x509_certificates(content)
+        parsed = x509.load_pem_x509_certificates(content)
     except ValueError:
-        raise FailedPrecondition("what is to vouch for a cluster's nodes holds no PEM certificate") from None
-    return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in found)
+        raise FailedPrecondition("the CA bundle for a cluster's nodes holds no PEM certificate") from None
+    return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in parsed)
 
 
 @lru_cache(maxsize=64)
 def fingerprints(authorities: str) -> frozenset[str]:
-    """Those of certificates in PEM, as `of_other_cluster` ends."""
-    found = x509.load_pem_x509_certificates(authorities.encode())
-    return frozenset(fingerprint(certificate.public_bytes(Encoding.DER)) for certificate in found)
+    """Return the fingerprints of PEM certificates, in the form that ends `of_other_cluster`."""
+    parsed = x509.load_pem_x509_certificates(authorities.encode())
+    return frozenset(fingerprint(certificate.public_bytes(Encoding.DER)) for certificate in parsed)
 
 
 def describe(error: BaseException | None) -> tuple[str, str]:
-    """Why a connection failed: a cause fit for a metric's label, and a detail for the log."""
+    """Return why a connection failed: a cause usable as a metric label, and a detail for the log."""
     if error is None:
         return "closed_by_peer", ""
     if isinstance(error, ssl.SSLCertVerificationError):

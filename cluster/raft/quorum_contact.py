@@ -1,12 +1,12 @@
-"""When a node that does not lead last knew itself to be in contact with a quorum.
+"""The time of a follower's last confirmed contact with a quorum.
 
-A leader's messages report the age of its own contact. But a follower cannot see when a message was sent: it may have
-waited on the way, or in a socket while this process was stopped. So after a silence nothing counts until a ReadIndex
-question that was asked since has been answered, which takes a quorum; what a session brings after that answer was sent
-after it.
+The leader's messages report the age of its own quorum contact, but a follower cannot tell when a message was sent: it
+may have been delayed in transit, or in a socket while this process was paused. After a silence, reports are therefore
+ignored until a new ReadIndex request has been answered, which requires a quorum. Anything that the session delivers
+after that response was sent after it.
 
-A slow leader is silent between any two messages, so its reply always arrives after a newer question was asked. Such a
-reply still proves contact at the time of its own question. Without that, the followers of a leader that the election
+A slow leader is silent between any two messages, so its response always arrives after a newer request was sent. Such a
+response still proves contact at the time of its own request. Otherwise the followers of a leader that the election
 timeout tolerates would seal themselves.
 """
 
@@ -21,7 +21,7 @@ PENDING_QUESTIONS_MAX = 8
 
 
 class QuorumContact:
-    """All times are seconds of one monotonic clock. new_question: a number that no other question of this node has."""
+    """Tracks quorum contact, in monotonic seconds. `new_question` returns a unique ReadIndex request id."""
 
     def __init__(self, now_s: float, timing: Timing, new_question: Callable[[], int]) -> None:
         self._timing = timing
@@ -31,10 +31,10 @@ class QuorumContact:
         self._asked_s: dict[int, float] = {}
         self._due_s = now_s
         self.known_s = now_s
-        """The latest contact that is certain; the node's start while there was none."""
+        """The time of the last confirmed contact, or of the node's start if there was none."""
 
     def silence_ended(self, now_s: float) -> None:
-        """A leader sends again after a silence: its messages may be old."""
+        """Require new proof of contact, because messages that arrive after a silence may be stale."""
         self._proved = False
         self._question = self._new_question()
         self._asked_s[self._question] = self._due_s = now_s
@@ -42,12 +42,12 @@ class QuorumContact:
             del self._asked_s[next(iter(self._asked_s))]
 
     def reported(self, contact_s: float) -> None:
-        """The leader says that it was in contact at this time."""
+        """Record the contact time that the leader reports, if contact has been proved."""
         if self._proved:
             self.known_s = max(self.known_s, contact_s)
 
     def had_while_leading(self, contact_s: float) -> None:
-        """This node led, and was in contact at this time."""
+        """Record the last quorum contact that this node had as the leader."""
         self.known_s = max(self.known_s, contact_s)
 
     @property
@@ -56,19 +56,19 @@ class QuorumContact:
         return not self._proved
 
     def question_due(self, now_s: float) -> int | None:
-        """The question to put to the leader now; None when none is due."""
+        """Return the id of the ReadIndex request to send now, or None."""
         return None if self._proved or now_s < self._due_s else self._question
 
     def asked(self, now_s: float, *, sent: bool) -> None:
-        """The question was sent, or could not be."""
+        """Schedule the next attempt after the request was sent or dropped."""
         self._due_s = now_s + (self._timing.quorum_timeout_s if sent else self._timing.heartbeat_s)
 
     def is_asked_by(self, question: int) -> bool:
-        """Whether a question is one of those that prove contact."""
+        """Return whether a request id belongs to a request that proves contact."""
         return question in self._asked_s or question == self._question
 
     def answered(self, question: int, index: int | None, now_s: float) -> None:
-        """Record the reply to a question. index: None from a node that is not the leader."""
+        """Handle the response to a request. `index` is None if the responder is not the leader."""
         if index is not None:
             self.known_s = max(self.known_s, self._asked_s.get(question, self.known_s))
         if question != self._question:

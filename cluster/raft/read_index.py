@@ -1,5 +1,7 @@
-"""Questions and answers of ReadIndex: the reads of this node put to whoever leads, and the questions of other members
-answered while this node leads. What waits is kept in `reads.py`; here it is sent."""
+"""ReadIndex messaging: sends this node's requests to the leader and, on the leader, responds to other members.
+
+`reads.py` holds the waiting reads.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +15,11 @@ from holdfast.cluster.raft.timing import Timing
 
 
 class ReadIndexQueries:
-    """The questions of the node `self_id`.
+    """Sends and handles the ReadIndex messages of the node `self_id`.
 
-    leader_id, leadership, term: as they are now. send: hands a message to a member's session. wake: asks for a tick.
+    leader_id, leadership, term: return the current values.
+    send: queues a message on a member's session.
+    wake: requests a tick.
     """
 
     def __init__(
@@ -45,7 +49,7 @@ class ReadIndexQueries:
         self._due_s = float("-inf")
 
     def step(self, now_s: float, applied: int) -> None:
-        """Ask what is to be asked, and release the reads for which `applied` is enough."""
+        """Send the requests that are due, and release the reads that `applied` satisfies."""
         if not self._barriers.count:
             return
         leader_id = self._leader_id()
@@ -59,7 +63,7 @@ class ReadIndexQueries:
         self._barriers.applied(applied)
 
     def prove_contact(self, now_s: float) -> None:
-        """Put the question to the leader by which this node makes sure that what it receives is fresh."""
+        """Send the request that proves that the leader's messages are fresh, if it is due."""
         leader_id = self._leader_id()
         question = self._contact.question_due(now_s) if leader_id else None
         if question is not None:
@@ -67,7 +71,7 @@ class ReadIndexQueries:
             self._contact.asked(now_s, sent=sent)
 
     def _ask(self, question: int) -> bool:
-        """Put a question to the leader. False when it cannot be reached."""
+        """Send a request to the leader. Return False if the leader is unreachable."""
         leadership = self._leadership()
         if leadership is None:
             return self._send(self._leader_id(), ReadIndex(self._term(), question))
@@ -85,12 +89,12 @@ class ReadIndexQueries:
             self._barriers.answer(question, index)
 
     def _ask_later(self, question: int) -> None:
-        """The node asked does not know: its reads are put to the leader again, but not at once."""
+        """Requeue the reads of a failed request, and retry after a heartbeat interval."""
         self._due_s = self._clock() + self._timing.heartbeat_s
         self._barriers.answer(question, None)
 
     def on_read_index(self, node_id: str, message: ReadIndex) -> None:
-        """A member asks."""
+        """Handle a member's ReadIndex request."""
         leadership = self._leadership()
         if leadership is None:
             self._send(node_id, ReadIndexReply(self._term(), message.question, None))
@@ -106,7 +110,7 @@ class ReadIndexQueries:
         leadership.rounds.ask((node_id, message.question), answer)
 
     def on_read_index_reply(self, _node_id: str, message: ReadIndexReply) -> None:
-        """A member answers."""
+        """Handle a ReadIndex response."""
         if self._contact.is_asked_by(message.question):
             self._contact.answered(message.question, message.index, self._clock())
         else:

@@ -1,1 +1,1 @@
-"""The operator's snapshots: the state as a file, and a file as the state. What is in DESIGN.md stays there."""
+"""Operator snapshots: saving the state to a file and restoring it. See DESIGN.md."""

@@ -1,11 +1,10 @@
-"""Getting a snapshot file, and the store that is made of it, to every node, before and after a restore is in the log.
+"""Distributes a snapshot file to every node and stages its content, before and after the restore enters the log.
 
-A node fetches a file from whoever has it, verifies it, keeps it durably (`spool.py`), and prepares its content beside
-the state (`StateHome.stage`). That happens when the leader asks for it (`prepare`), or when the node comes to a restore
-in its log without the content, as one does that was away meanwhile or was started again; it then goes on until it has
-it.
+A node fetches the file from any member that has it, verifies it, stores it durably (`spool.py`) and stages its content
+(`StateHome.stage`). It does so when the leader requests it (`prepare`), or when it reaches a RESTORE entry without the
+content, for example after an outage or a restart; it then retries until it succeeds.
 
-A file stays until no member's log can bring a node to its restore any more.
+A file is retained as long as any member's log contains its RESTORE entry.
 """
 
 from __future__ import annotations
@@ -30,21 +29,21 @@ from holdfast.storage.decoding import decode_message
 from holdfast.storage.home import Reception
 
 FETCH_CALL = "snapshot.fetch"
-"""A part of a file. Fetch -> the bytes, fewer than asked for at the end."""
+"""Read part of a file. Fetch -> the bytes; a short part is the last."""
 PREPARE_CALL = "snapshot.prepare"
 """Fetch a file and prepare its content. Prepare -> empty."""
 NEEDED_CALL = "snapshot.needed"
-"""Whether the callee's log may still bring a node to a restore of a file. Its SHA-256 -> one byte."""
+"""Check whether the callee's log contains a restore of a file. Its SHA-256 -> one byte."""
 
 PART_BYTES = 512 * 1024
 CALL_TIMEOUT_S = 30.0
 PREPARE_TIMEOUT_S = 590.0
-"""How long a member may take to fetch and prepare; calls between nodes may not take longer."""
+"""The time that a member has to fetch and stage a file, just below the limit for calls between nodes."""
 PAUSE_S = 1.0
 BYTES_PER_S = 32 * 1024 * 1024
 SWEEP_S = 600.0
 AGE_S_MIN = 3600.0
-"""Files that are younger may be on their way into the log."""
+"""Newer files are never removed, because their RESTORE entry may not be appended yet."""
 
 _log = structlog.stdlib.get_logger(__name__)
 T = TypeVar("T")
@@ -55,21 +54,21 @@ Digest = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 
 
 class Fetch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A part of a file."""
+    """A request for part of a file."""
 
     sha256: Digest
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**53)]
 
 
 class Prepare(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A file, and who has it."""
+    """A request to stage a file, with the member that has it."""
 
     sha256: Digest
     holder: str
 
 
 class Contents(Protocol):
-    """The consensus module, as far as prepared content goes (`RaftNode`)."""
+    """The part of `RaftNode` that manages staged content."""
 
     on_content_wanted: Callable[[bytes], None]
 
@@ -83,7 +82,7 @@ class Contents(Protocol):
 
 
 class Distribution:
-    """One node's part."""
+    """One node's side of snapshot file distribution."""
 
     def __init__(
         self,
@@ -108,11 +107,11 @@ class Distribution:
         raft.on_content_wanted = lambda sha256: self._spawn(self._provide(sha256))
 
     def start(self) -> None:
-        """Remove what is not needed any more, from now on."""
+        """Start the periodic removal of unneeded files."""
         self._spawn(self._sweep())
 
     async def stop(self) -> None:
-        """End what is under way. May be called again, and without `start`."""
+        """Cancel all work in progress. Idempotent, and safe without `start`."""
         for task in self._tasks:
             task.cancel()
         if self._tasks:
@@ -120,29 +119,28 @@ class Distribution:
         self._worker.shutdown(wait=False)
 
     async def work(self, job: Callable[[], T]) -> T:
-        """Run a blocking job on the files in the one worker for them."""
+        """Run a blocking file operation in the single worker thread."""
         return await asyncio.get_running_loop().run_in_executor(self._worker, job)
 
     def others(self) -> list[str]:
-        """The other members that this node has a session with, or may have."""
+        """Return the ids of the other members."""
         return [p.member.node_id for p in self._raft.status().peers if p.member.node_id != self._node_id]
 
-    # Having a file and its content
+    # Fetching and staging
 
     async def prepare(self, sha256: bytes, holders: Sequence[str]) -> None:
-        """Have the content of a file ready beside the state. Raises NotFound when no holder has the file,
-        SnapshotDamaged, Unavailable."""
+        """Fetch a file and stage its content. Raises NotFound if no holder has it, SnapshotDamaged or Unavailable."""
         async with self._preparing:
             wanted = self._raft.content_wanted()
             if wanted not in (b"", sha256):
-                raise Unavailable("this node is carrying out another restore: try again when it is done")
-            # Content that is prepared does not outlive the process: the file must be here too, and count as new.
+                raise Unavailable("this node is applying another restore: try again when it is done")
+            # Staged content does not survive a restart, so the file must also be present, with a fresh timestamp.
             await self.fetch(sha256, holders)
             if not self._raft.content_prepared(sha256):
                 await self._stage(sha256)
 
     async def fetch(self, sha256: bytes, holders: Sequence[str]) -> None:
-        """Have a file here, durable and verified. Raises as `prepare`."""
+        """Ensure that a durable, verified copy of a file is on this node. Raises the errors of `prepare`."""
         if await self.work(lambda: self.spool.use(sha256)):
             return
         problem: HoldfastError = NotFound("no member has the snapshot file that is to be restored")
@@ -165,7 +163,7 @@ class Distribution:
                 try:
                     part = await self._calls.call(holder, FETCH_CALL, request, timeout_s=CALL_TIMEOUT_S)
                 except Fatal as error:
-                    raise Unavailable("the member that has the snapshot file stops: try again") from error
+                    raise Unavailable("the member that has the snapshot file is stopping: try again") from error
                 await self.work(lambda part=part: self.spool.check_room(2 * len(part)))  # type: ignore[misc]
                 await self.work(lambda part=part: incoming.write(part))  # type: ignore[misc]
                 if len(part) < PART_BYTES:
@@ -176,18 +174,18 @@ class Distribution:
         _log.info("snapshot_file_fetched", holder=holder, size_bytes=incoming.size)
 
     async def _stage(self, sha256: bytes) -> None:
-        """In slices, so that requests hardly feel it: see `save.py`."""
+        """Stage a file's content in paced slices, to limit the effect on requests (see `save.py`)."""
         await self.work(lambda: self.spool.check_room_for(sha256))
         content = self._raft.stage_content()
         try:
             reader = await self._fill_or_discard(content, sha256)
-        except SnapshotDamaged:  # since it was verified: another member's may be whole
+        except SnapshotDamaged:  # damaged since verification; another member's copy may be intact
             await self.work(lambda: self.spool.remove(sha256))
             raise
-        except StorageFailed as error:  # of the store that is being made, not of the state
-            raise Unavailable(f"the snapshot could not be unpacked here: {error.message}") from error
+        except StorageFailed as error:  # the staging store failed, not the state
+            raise Unavailable(f"the snapshot could not be unpacked on this node: {error.message}") from error
         except OSError as error:
-            raise Unavailable(f"the snapshot file cannot be read here ({error.strerror or error})") from error
+            raise Unavailable(f"the snapshot file cannot be read on this node ({error.strerror or error})") from error
         self._raft.prepare_content(sha256, content)
         _log.info("snapshot_content_prepared", records=sum(reader.metadata.records.values()))
 
@@ -210,12 +208,12 @@ class Distribution:
         finally:
             await self.work(file.close)
             await self.work(store.close)
-        # Opening a store writes its log out as tables: done here, it is quick when the content takes the state's place.
+        # Opening a store flushes its write-ahead log to tables. Doing it now makes the later installation fast.
         await self.work(lambda: content.open().close())
         return reader
 
     async def _provide(self, sha256: bytes) -> None:
-        """Go on until the content is here that this node's log asks for."""
+        """Retry until the content that this node's log needs is staged."""
         while self._raft.content_wanted() == sha256 and not self._raft.content_prepared(sha256):
             try:
                 await self.prepare(sha256, self.others())
@@ -225,11 +223,11 @@ class Distribution:
                 _log.warning("restore_waits_for_its_snapshot", reason=error.reason, message=error.message)
                 await asyncio.sleep(PAUSE_S)
 
-    # For other members
+    # Calls from other members
 
     async def _fetched(self, caller: str, payload: bytes) -> bytes:
         del caller
-        request = decode_message(payload, Fetch, "a call about a snapshot")
+        request = decode_message(payload, Fetch, "a snapshot request")
 
         def read() -> bytes:
             try:
@@ -242,12 +240,12 @@ class Distribution:
         return await self.work(read)
 
     async def _asked_to_prepare(self, caller: str, payload: bytes) -> bytes:
-        request = decode_message(payload, Prepare, "a call about a snapshot")
+        request = decode_message(payload, Prepare, "a snapshot request")
         await self.prepare(request.sha256, [request.holder, caller])
         return b""
 
     async def prepare_on(self, member: str, sha256: bytes, holder: str) -> None:
-        """Have another member prepare. Raises what it raises."""
+        """Make another member fetch and stage a file. Raises that member's error."""
         request = msgspec.msgpack.encode(Prepare(sha256, holder))
         await self._calls.call(member, PREPARE_CALL, request, timeout_s=PREPARE_TIMEOUT_S)
 
@@ -255,7 +253,7 @@ class Distribution:
         del caller
         return bytes([self._raft.content_in_log(payload)])
 
-    # Tidying
+    # Cleanup
 
     async def _sweep(self) -> None:
         while True:
@@ -265,12 +263,12 @@ class Distribution:
             except OSError as error:
                 _log.warning("snapshot_files_not_removed", problem=error.strerror)
             except HoldfastError:
-                raise  # damage, or the node stops
+                raise  # corruption, or the node is stopping
             except Exception:  # noqa: BLE001 - whatever it is, the next sweep comes
                 _log.exception("snapshot_files_not_removed")
 
     async def sweep(self, *, age_s_min: float = AGE_S_MIN) -> None:
-        """Remove the files that nobody needs. A member that does not answer may need any."""
+        """Remove the files that no member needs. An unreachable member is assumed to need every file."""
         for sha256, came in (await self.work(self.spool.held)).items():
             young = self._runtime.wall_clock() - came < age_s_min
             if young or self._raft.content_in_log(sha256) or await self._needed_elsewhere(sha256):
@@ -278,7 +276,7 @@ class Distribution:
             await self._remove(sha256, came)
 
     async def _remove(self, sha256: bytes, came: float) -> None:
-        """Remove a file, and what a restore that came to nothing has made of it; unless it was used meanwhile."""
+        """Remove a file and any content staged from it, unless the file was used in the meantime."""
         async with self._preparing:
             if await self.work(lambda: self.spool.remove_unused(sha256, came)):
                 _log.info("snapshot_file_removed", sha256=sha256.hex())
@@ -291,11 +289,11 @@ class Distribution:
             try:
                 if await self._calls.call(member, NEEDED_CALL, sha256, timeout_s=CALL_TIMEOUT_S) != b"\0":
                     return True
-            except HoldfastError:  # its Fatal is not ours
+            except HoldfastError:  # a peer's Fatal must not stop this node
                 return True
         return False
 
-    # What surrounds it
+    # Background tasks
 
     def _spawn(self, work: Awaitable[None]) -> None:
         async def run() -> None:
@@ -304,7 +302,7 @@ class Distribution:
             except Fatal as error:
                 self._runtime.on_fatal(error)
             except Unavailable as error:
-                _log.info("snapshot_distribution_ended", message=error.message)  # the node stops
+                _log.info("snapshot_distribution_ended", message=error.message)  # the node is stopping
 
         task = asyncio.get_running_loop().create_task(run(), name="snapshot distribution")
         self._tasks.add(task)

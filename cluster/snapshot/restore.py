@@ -1,5 +1,8 @@
-"""Restoring, as the leader conducts it: the keys are checked, a majority has the content durably, and only then does
-the restore go into the log (`raft/DESIGN.md`, "Restoring"). Up to there nothing has changed."""
+"""The leader's side of a restore (`raft/DESIGN.md`, "Restoring").
+
+It checks the keys, ensures that a majority has the content durably, and only then appends the RESTORE entry. Nothing
+changes before that.
+"""
 
 from __future__ import annotations
 
@@ -26,13 +29,13 @@ from holdfast.storage.keys import CLEAR_NAMES_END
 
 BARRIER_TIMEOUT_S = 10.0
 APPLY_TIMEOUT_S = 120.0
-"""How long the leader waits for the restore that it has appended."""
+"""How long the leader waits for its RESTORE entry to be applied."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 class Restored(msgspec.Struct, frozen=True):
-    """What became of a restore. index: where it stands in the log. prepared: members that had the content by then."""
+    """The result of a restore. `index` is its log index; `prepared` lists the members that had staged it by then."""
 
     index: int
     snapshot_index: int
@@ -42,7 +45,7 @@ class Restored(msgspec.Struct, frozen=True):
 
 
 class Head(msgspec.Struct, frozen=True):
-    """What is looked at before anything is done. The records that a sealed node needs come first in a file."""
+    """The metadata, the seal and the keyrings, which come first in a snapshot file and are checked first."""
 
     metadata: SnapshotMetadata
     seal: bytes
@@ -51,7 +54,7 @@ class Head(msgspec.Struct, frozen=True):
 
 
 class Restorer:
-    """Restores on the leader, one at a time."""
+    """Runs restores on the leader, one at a time."""
 
     def __init__(
         self, raft: RaftNode, consensus: Consensus, seal: SealManager, distribution: Distribution, *, node_id: str
@@ -64,11 +67,13 @@ class Restorer:
         self._one = asyncio.Lock()
 
     async def restore(self, sha256: bytes, *, holder: str, force: bool) -> Restored:
-        """Replace the state of the cluster by the file that `holder` has. Raises FailedPrecondition when the keys do
-        not fit, Unavailable when no majority can take the content, NotLeader, Conflict (nothing was changed in any of
-        these cases) and OutcomeUnknown."""
+        """Replace the cluster's state with the file that `holder` has.
+
+        Raises FailedPrecondition if the keys do not match, Unavailable if no majority can stage the content, NotLeader
+        or Conflict; nothing was changed in these cases. May also raise OutcomeUnknown.
+        """
         if self._one.locked():
-            raise Conflict("a restore is under way: wait until it is done, and look at its outcome")
+            raise Conflict("a restore is in progress: wait until it is done, and check its outcome")
         async with self._one:
             await self._distribution.fetch(sha256, [holder])
             head = await self._distribution.work(lambda: read_head(self._distribution.spool.path(sha256)))
@@ -80,22 +85,25 @@ class Restorer:
             keyring = await self._consensus.get(KEYRING_KEY)
             assert keyring is not None, "its keys were compared"
             retained = Precondition(MARKER_KEY, 0 if marker is None else marker.revision)
-            # What was found of the keys must be true when the entry is applied, not only now.
+            # The key checks must still hold when the entry is applied.
             restoration = Restoration(sha256, replace_keys, (Precondition(KEYRING_KEY, keyring.revision), retained))
             _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=replace_keys)
             index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
             return Restored(index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared))
 
     async def _must_replace_keys(self, head: Head, *, force: bool) -> bool:
-        """Whether the file's keys are others than the cluster's. Raises FailedPrecondition then, unless forced; and
-        always for a file of a higher feature level, which some members may not support."""
+        """Return whether the file's keys differ from the cluster's.
+
+        Raise FailedPrecondition if they do and `force` is not set, and always for a file of a higher feature level,
+        which some members may not support.
+        """
         await self._consensus.read_barrier(timeout_s=BARRIER_TIMEOUT_S)
         self._raft.state.feature_level.require(level_of(head.seal), "this snapshot")
         problem = await self._key_problem(head)
         if problem and not force:
             raise FailedPrecondition(
-                f"{problem}; nothing was changed. To restore it all the same, with its own keys, add -force: all nodes"
-                " are sealed then, and open with the shares that belonged to the snapshot"
+                f"{problem}; nothing was changed. To restore it anyway, with its own keys, add -force: all"
+                " nodes are then sealed, and must be unsealed with the snapshot's key shares"
             )
         return bool(problem)
 
@@ -105,58 +113,62 @@ class Restorer:
             raise Corruption("an unsealed cluster has no seal or no keyring in its state: restore it with -force")
         ours = decode_config(seal_record.value)
         if ours.cluster_id != head.metadata.cluster_id:
-            return f"the snapshot is of another cluster ({head.metadata.cluster_name}, {head.metadata.cluster_id})"
+            return f"the snapshot is from another cluster ({head.metadata.cluster_name}, {head.metadata.cluster_id})"
         await self._seal.refresh()
         current = self._seal.open_keyring(keyring_record.value)
         try:
             earlier = self._seal.open_keyring(head.keyring, head.retained)
         except Corruption:
-            return "the snapshot's keyring does not open with this cluster's root key: it was replaced since"
+            return (
+                "the snapshot's keyring cannot be decrypted with this cluster's root key, which has been replaced since"
+            )
         if not current.covers(earlier):
-            return "the snapshot needs data keys that this cluster does not have (any more)"
+            return "the snapshot needs data keys that this cluster does not have"
         return ""
 
     async def _prepare_members(self, sha256: bytes) -> tuple[list[str], list[str]]:
-        """Every member that can be reached. Raises Unavailable when they are no majority of the voters."""
+        """Stage the file on every reachable member. Raise Unavailable unless a majority of the voters succeeds."""
         members = self._distribution.others()
         outcomes = await asyncio.gather(*(self._prepare_one(member, sha256) for member in members))
         prepared = [self._node_id, *(member for member, done in zip(members, outcomes, strict=True) if done)]
         voters = _voters(self._consensus.status())
         if not is_majority(sum(voter in prepared for voter in voters), len(voters)):
             raise Unavailable(
-                "the snapshot could not be brought to a majority of the nodes; nothing was changed: see that they run,"
-                " can be reached and have room on their disks, then try again"
+                "the snapshot could not be copied to a majority of the nodes; nothing was changed: check that"
+                " they are running, reachable and have free disk space, then try again"
             )
         return prepared, [member for member in members if member not in prepared]
 
     async def _prepare_one(self, member: str, sha256: bytes) -> bool:
         try:
             await self._distribution.prepare_on(member, sha256, self._node_id)
-        except HoldfastError as error:  # its Fatal is not ours
+        except HoldfastError as error:  # a peer's Fatal must not stop this node
             _log.warning("member_not_prepared", member=member, reason=error.reason, message=error.message)
             return False
         return True
 
 
 def read_head(path: Path) -> Head:
-    """The metadata, the seal and the keyring of a verified file. Blocks. Raises SnapshotDamaged."""
-    found: dict[bytes, bytes] = {}
+    """Read the metadata, the seal and the keyring of a verified file. Blocks. Raises SnapshotDamaged."""
+    records: dict[bytes, bytes] = {}
     with path.open("rb") as file:
         reader = SnapshotReader(file)
         for key, value in reader.records():
             if key >= CLEAR_NAMES_END:
                 break
-            found[key] = value
-    if SEAL_KEY not in found or KEYRING_KEY not in found:
-        raise SnapshotDamaged("the snapshot has no seal or no keyring, so that nothing could ever open it: use another")
+            records[key] = value
+    if SEAL_KEY not in records or KEYRING_KEY not in records:
+        raise SnapshotDamaged(
+            "the snapshot has no seal or no keyring, so it could never be unsealed: use another snapshot"
+        )
     try:
-        config = decode_config(found[SEAL_KEY])
+        config = decode_config(records[SEAL_KEY])
     except Fatal as error:
         raise SnapshotDamaged(f"the snapshot's seal cannot be used: {error.message}") from None
     if config.cluster_id != reader.metadata.cluster_id:
-        raise SnapshotDamaged("the snapshot says that it is of another cluster than its seal: use another one")
-    retained = tuple(value for key, value in found.items() if is_retained_keyring(key))
-    return Head(reader.metadata, found[SEAL_KEY], found[KEYRING_KEY], retained)
+        raise SnapshotDamaged("the snapshot's metadata and its seal name different clusters: use another snapshot")
+    retained = tuple(value for key, value in records.items() if is_retained_keyring(key))
+    return Head(reader.metadata, records[SEAL_KEY], records[KEYRING_KEY], retained)
 
 
 def _voters(status: ConsensusStatus) -> Sequence[str]:

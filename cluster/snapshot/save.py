@@ -1,9 +1,9 @@
-"""The state as a snapshot file: a copy at one position, read twice in the background and never fast.
+"""Saves the state as a snapshot file, by reading a point-in-time copy twice in the background, at a limited rate.
 
-The first reading opens the copy as a store, in a folder of its own, and looks at every record: that is the verification
-(RocksDB's checksums, the position, the keys' form), and gives the counts and the SHA-256 of the head. The second makes
-the file and must come to the same. Both are done in slices, in a thread of their own, with pauses in between: a slice
-holds the interpreter, and that is what requests would feel.
+The first pass opens the copy as a separate store and reads every record. It verifies RocksDB's checksums, the position
+and the key format, and computes the counts and the SHA-256 for the header. The second pass writes the file and must
+produce the same values. Both run in slices in a separate thread, with pauses, because a slice holds the GIL and delays
+requests.
 """
 
 from __future__ import annotations
@@ -35,28 +35,28 @@ from holdfast.storage.keys import successor
 from holdfast.storage.store import Store
 
 SLICE_RECORDS = 128
-"""The most records in a block: small ones are what takes time, not bytes."""
+"""The maximum number of records in a block. The time per block depends on its records more than its bytes."""
 
 BYTES_PER_S = 16 * 1024 * 1024
-"""How fast a copy is read."""
+"""The rate limit for reading a copy."""
 
 RECORD_COST_BYTES = 512
-"""What a record counts for besides its bytes."""
+"""Added to each record's size for rate limiting."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 class CopyState(Protocol):
-    """Where a copy of the state comes from."""
+    """The source of state copies."""
 
     async def copy_state(self) -> CopiedState:
-        """A copy at a known position. Raises Conflict."""
+        """Return a copy of the state at a known position. Raises Conflict."""
         ...
 
 
 @dataclass(frozen=True)
 class Made:
-    """A part of a file: the head, a block, or the end. expected_bytes: about how long the file will be."""
+    """A part of a snapshot file: the header, a block or the trailer. `expected_bytes` estimates the file's size."""
 
     data: bytes
     metadata: SnapshotMetadata
@@ -64,9 +64,7 @@ class Made:
 
 
 class SnapshotMaker:
-    """Makes snapshot files of one node's state, one at a time.
-
-    bytes_per_s: how fast at most."""
+    """Creates snapshot files of one node's state, one at a time, reading at most `bytes_per_s`."""
 
     def __init__(
         self,
@@ -85,28 +83,32 @@ class SnapshotMaker:
         self._busy = False
 
     async def make(self) -> AsyncGenerator[Made, None]:
-        """The parts of a file, in order. What came is a verified snapshot when the iterator ends without an error.
-        Close it in any case. Raises Overloaded while another one is made, and Corruption."""
+        """Yield the parts of a file in order. The snapshot is verified if the iterator ends without an error.
+
+        Always close the iterator. Raises Overloaded while another snapshot is being created, and Corruption.
+        """
         if self._busy:
-            raise Overloaded("this node makes a snapshot already: wait until it is done, or ask another node")
+            raise Overloaded("this node is already saving a snapshot: wait until it is done, or use another node")
         self._busy = True
         worker = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
         try:
             copied = await self._source.copy_state()
-            making = _Making(copied, self, worker)
+            job = _Making(copied, self, worker)
             try:
-                async for made in making.parts():
-                    yield made
+                async for part in job.parts():
+                    yield part
             finally:
-                await making.close()
+                await job.close()
         finally:
             worker.shutdown(wait=False)
             self._busy = False
 
     def metadata(self, copied: CopiedState, survey: Survey) -> SnapshotMetadata:
-        """What the file says about itself. Raises Uninitialized."""
+        """Return the file's metadata. Raises Uninitialized."""
         if survey.seal is None:
-            raise Uninitialized("the cluster has no keys and nothing to save yet: run `holdfast operator init`")
+            raise Uninitialized(
+                "the cluster is not initialized, so there is nothing to save: run `holdfast operator init`"
+            )
         seal = decode_config(survey.seal)
         return SnapshotMetadata(
             cluster_id=seal.cluster_id,
@@ -127,12 +129,12 @@ class SnapshotMaker:
         )
 
     def pacer(self) -> Pacer:
-        """What keeps the pace."""
+        """Return a rate limiter for one pass."""
         return Pacer(self._bytes_per_s, self._runtime.monotonic)
 
 
 class Pacer:
-    """Sleeps so long between slices that the whole stays under a rate."""
+    """A rate limiter that sleeps between slices."""
 
     def __init__(self, bytes_per_s: int, monotonic: Callable[[], float]) -> None:
         self._bytes_per_s = bytes_per_s
@@ -140,14 +142,14 @@ class Pacer:
         self._due_s = monotonic()
 
     async def took(self, cost_bytes: int) -> None:
-        """A slice is done. After a slow one nothing is made up for."""
+        """Sleep for the cost of a finished slice. Time lost in a slow slice is not made up."""
         now_s = self._monotonic()
         self._due_s = max(self._due_s, now_s) + cost_bytes / self._bytes_per_s
         await asyncio.sleep(max(0.0, self._due_s - now_s))
 
 
 class Survey:
-    """What the first reading found."""
+    """The counts and digest of one pass over the records."""
 
     def __init__(self) -> None:
         self.counts = dict.fromkeys(CLASSES.values(), 0)
@@ -166,7 +168,7 @@ class Survey:
 
 @dataclass(frozen=True)
 class Block:
-    """Records as they stand in the file."""
+    """A block of encoded records."""
 
     data: bytes
     counts: dict[str, int]
@@ -174,12 +176,12 @@ class Block:
 
     @property
     def cost_bytes(self) -> int:
-        """What it counts for."""
+        """The block's cost for rate limiting."""
         return len(self.data) + RECORD_COST_BYTES * sum(self.counts.values())
 
 
 class _Making:
-    """One file in the making. The store of the copy is used in the worker alone."""
+    """A snapshot file in progress. Only the worker thread uses the copy's store."""
 
     def __init__(self, copied: CopiedState, maker: SnapshotMaker, worker: ThreadPoolExecutor) -> None:
         self._copied = copied
@@ -201,14 +203,14 @@ class _Making:
             again.add(block)
             yield Made(writer.block(block.data), metadata, expected)
         if (again.size, again.counts, again.digest.digest()) != (survey.size, survey.counts, survey.digest.digest()):
-            raise Corruption("two readings of one copy of the state differ: check this node's memory and disk")
+            raise Corruption("two readings of the same copy of the state differ: check this node's memory and disk")
         yield Made(writer.end(), metadata, expected)
         _log.info("snapshot_file_made", index=metadata.index, size_bytes=writer.size)
 
     def _open(self) -> None:
         self._store = self._copied.copy.open()
         if StateMachine(self._store).applied != self._copied.at:
-            raise Corruption("a copy of the state stands at another position than the state did")
+            raise Corruption("a copy of the state has a different log position than the state had")
 
     async def _blocks(self) -> AsyncIterator[Block]:
         loop = asyncio.get_running_loop()
@@ -235,7 +237,7 @@ def _blocks_of(store: Store) -> Iterator[Block]:
         key, value = stored_key[len(DATA) :], stored[8:]
         name = CLASSES.get(key[:1])
         if name is None or len(stored) < 8:
-            raise Corruption("a record of the state has a key or a value of no known form")
+            raise Corruption("a record of the state has a key or a value in an unknown format")
         if key == SEAL_KEY:
             seal = value
         parts.append(encode_record(key, value))

@@ -1,5 +1,8 @@
-"""Snapshot files that a restore needs, in a folder of the node, named by their SHA-256. A file has its name only when
-it is whole, durable and verified. What fails here leaves the state alone, so it does not end the node."""
+"""A directory of the snapshot files that restores need, named by their SHA-256.
+
+A file gets its name only once it is complete, durable and verified. Failures here do not affect the state, so they do
+not stop the node.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +16,16 @@ from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
 from holdfast.storage.folder import sync_folder
 
 ROOM_BYTES_MIN = 64 * 1024 * 1024
-"""What must stay free on the disk besides."""
+"""Disk space that must remain free in addition."""
 
 _PARTIAL = ".partial"
 
 
 class Spool:
-    """All methods may block."""
+    """The directory of snapshot files. All methods may block."""
 
     def __init__(self, folder: Path) -> None:
-        """Makes the folder, and removes what never became whole. Raises Unavailable."""
+        """Create the directory and remove incomplete files. Raises Unavailable."""
         self._folder = folder
         self._made = 0
         try:
@@ -33,11 +36,11 @@ class Spool:
             raise _failed(folder, error) from error
 
     def path(self, sha256: bytes) -> Path:
-        """Where a file is, if it is there."""
+        """Return the path of a file, whether or not it exists."""
         return self._folder / (sha256.hex() + SUFFIX)
 
     def use(self, sha256: bytes) -> bool:
-        """Whether a file is there; it counts as new then."""
+        """Update a file's timestamp, and return whether it exists."""
         try:
             os.utime(self.path(sha256))
         except FileNotFoundError:
@@ -45,12 +48,15 @@ class Spool:
         return True
 
     def check_room(self, size: int) -> None:
-        """Raises Overloaded unless so many bytes fit on the disk, and what they are unpacked to."""
+        """Raise Overloaded unless the disk has space for `size` bytes and for their unpacked form."""
         if shutil.disk_usage(self._folder).free < 2 * size + ROOM_BYTES_MIN:
-            raise Overloaded(f"the disk of {self._folder} has no room for the snapshot; nothing was changed: make room")
+            raise Overloaded(
+                f"the disk of {self._folder} has too little free space for the snapshot; nothing was changed: free"
+                " up disk space"
+            )
 
     def check_room_for(self, sha256: bytes) -> None:
-        """Raises Overloaded unless a file that is there can be unpacked, and Unavailable."""
+        """Raise Overloaded unless there is space to unpack a stored file. Raise Unavailable on a disk error."""
         try:
             size = self.path(sha256).stat().st_size
         except OSError as error:
@@ -58,18 +64,18 @@ class Spool:
         self.check_room(size)
 
     def held(self) -> dict[bytes, float]:
-        """The SHA-256 of every file that is there, and when it came (Unix time)."""
+        """Return the modification time (Unix time) of every stored file, by SHA-256."""
         return {bytes.fromhex(path.name.removesuffix(SUFFIX)): path.stat().st_mtime for path in self._whole()}
 
     def _whole(self) -> list[Path]:
         return sorted(self._folder.glob(f"{'?' * 64}{SUFFIX}"))
 
     def remove(self, sha256: bytes) -> None:
-        """Remove a file, if it is there."""
+        """Remove a file if it exists."""
         self.path(sha256).unlink(missing_ok=True)
 
     def remove_unused(self, sha256: bytes, came: float) -> bool:
-        """Remove a file, unless it was used since it came at that time. Whether it was removed."""
+        """Remove a file if its modification time is still `came`, and return whether it was removed."""
         path = self.path(sha256)
         try:
             if path.stat().st_mtime != came:
@@ -80,13 +86,13 @@ class Spool:
         return True
 
     def begin(self) -> Incoming:
-        """A new file, to be written and then kept or dropped."""
+        """Create a temporary file, to be written and then kept or dropped."""
         self._made += 1
         return Incoming(self, self._folder / f"{self._made}{_PARTIAL}")
 
 
 class Incoming:
-    """A file on its way in. Raises Unavailable when the disk refuses."""
+    """A snapshot file being received. Raises Unavailable on a disk error."""
 
     def __init__(self, spool: Spool, path: Path) -> None:
         self._spool = spool
@@ -98,7 +104,7 @@ class Incoming:
             raise _failed(path, error) from error
 
     def write(self, data: bytes) -> None:
-        """The next bytes."""
+        """Append data."""
         try:
             self._file.write(data)
         except OSError as error:
@@ -106,8 +112,10 @@ class Incoming:
         self.size += len(data)
 
     def keep(self, expected: bytes | None = None) -> bytes:
-        """Make the file durable, verify all of it as the disk gives it back, and give it its name: its SHA-256, which
-        is returned. expected: what that must be. Raises SnapshotDamaged."""
+        """Sync the file, verify it by reading it back, rename it to its SHA-256, and return that digest.
+
+        Raise SnapshotDamaged if verification fails or the digest differs from `expected`.
+        """
         try:
             self._file.flush()
             os.fsync(self._file.fileno())
@@ -116,7 +124,7 @@ class Incoming:
                 reader = SnapshotReader(file)
                 reader.verify()
             if expected not in (None, reader.digest):
-                raise SnapshotDamaged("the snapshot that arrived is another one than was meant: try again")
+                raise SnapshotDamaged("the received snapshot has a different SHA-256 than expected: try again")
             self._path.replace(self._spool.path(reader.digest))
             sync_folder(self._path.parent)
         except OSError as error:
@@ -124,7 +132,7 @@ class Incoming:
         return reader.digest
 
     def drop(self) -> None:
-        """Remove what was written, unless it was kept."""
+        """Remove the temporary file, unless `keep` has renamed it."""
         self._file.close()
         self._path.unlink(missing_ok=True)
 

@@ -127,8 +127,8 @@ MUTANTS = (
         "permissions_a_decision_is_kept_although_a_record_changed_meanwhile",
         "a token that is revoked while it is looked up stays good",
         "storage/transaction.py",
-        "        watch = self._watching.watch(key)\n        found = await super()._opened(key)\n",
-        "        found = await super()._opened(key)\n        watch = self._watching.watch(key)\n",
+        "        watch = self._watching.watch(key)\n        result = await super()._opened(key)\n",
+        "        result = await super()._opened(key)\n        watch = self._watching.watch(key)\n",
         _cache("a_value_whose_record_changed_while_it_was_read_is_not_kept"),
     ),
     Mutant(

@@ -117,7 +117,7 @@ class Story:
 
     def _lose_a_minority(self) -> None:
         """Some nodes are dead for good, and every membership that may be in force keeps a majority that can vote: a
-        disk that no leader has reached yet gives no vote (cluster/raft/DESIGN.md, "A disk that was replaced")."""
+        disk that no leader has reached yet gives no vote (cluster/raft/DESIGN.md, "Replaced disks")."""
         world = self.world
         voter_sets: set[tuple[str, ...]] = set()
         for process in world.processes.values():

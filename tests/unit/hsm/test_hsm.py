@@ -117,7 +117,7 @@ async def test_keys_of_every_type_are_made_in_the_module_and_never_leave_it(soft
         sealed = await node.use("encrypt", "A256GCM", aad=DIGEST)
         given = {"iv": sealed["iv"], "tag": sealed["tag"], "aad": DIGEST}
         assert (await node.use("decrypt", "A256GCM", sealed["value"], **given))["value"] == DIGEST
-        with pytest.raises(InvalidArgument, match="does not open"):
+        with pytest.raises(InvalidArgument, match="decryption failed"):
             await node.use("decrypt", "A256GCM", sealed["value"], **{**given, "aad": sealed["iv"]})
         for algorithm in ("A256CBC", "A256CBCPAD"):
             sealed = await node.use("encrypt", algorithm)

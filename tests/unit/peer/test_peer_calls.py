@@ -183,7 +183,7 @@ async def test_a_call_that_waited_through_a_suspension_is_not_sent(
         call = asyncio.ensure_future(one.network.call("node-2", "note", b"x", timeout_s=30))
         await asyncio.sleep(0)  # it dials
         machine.last(120)
-        with pytest.raises(Unavailable, match="No time was left"):
+        with pytest.raises(Unavailable, match="deadline passed"):
             await call
         assert not arrived
 
@@ -300,7 +300,7 @@ async def test_requests_and_answers_that_do_not_fit_are_refused(certs: Certs) ->
         with pytest.raises(InvalidArgument, match="bytes long"):
             await one.network.call("node-2", "echo", bytes(CALL_FRAME_BYTES_MAX), timeout_s=LONG_S)
         two.network.serve("swell", lambda *_: asyncio.sleep(0, bytes(CALL_FRAME_BYTES_MAX)))
-        with pytest.raises(HoldfastError, match="answer is"):
+        with pytest.raises(HoldfastError, match="response is"):
             await one.network.call("node-2", "swell", b"", timeout_s=LONG_S)
         assert await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S) == b"x"
 

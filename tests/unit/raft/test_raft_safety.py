@@ -598,7 +598,7 @@ def test_votes_that_come_after_a_candidate_gave_way_do_not_count() -> None:
 
 
 def test_another_leader_of_the_same_term_stops_a_leader() -> None:
-    """It cannot be, unless data directories were copied or restored: nobody knows which of the two histories is right."""
+    """This happens only if data directories were copied or restored, so neither history can be trusted."""
     node = Alone()
     node.lead()
     entry = node.machine.log.last

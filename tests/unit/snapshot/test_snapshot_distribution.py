@@ -171,7 +171,7 @@ async def test_a_disk_without_room_refuses_and_the_node_lives(tmp_path: Path, mo
     async with three_nodes(tmp_path) as cluster:
         cluster.give("b")
         monkeypatch.setattr(spooling, "ROOM_BYTES_MIN", 1 << 62)
-        with pytest.raises(Overloaded, match="make room"):
+        with pytest.raises(Overloaded, match="free up disk space"):
             await cluster.nodes["a"].prepare(SHA256, ["b"])
         assert not cluster.fatal
 
@@ -260,10 +260,10 @@ async def test_a_disk_that_fills_while_a_file_comes_keeps_room_for_the_node(
 
         def full(size: int) -> None:
             came.append(size)
-            raise Overloaded("make room")
+            raise Overloaded("free up disk space")
 
         monkeypatch.setattr(node.spool, "check_room", full)
-        with pytest.raises(Overloaded, match="make room"):
+        with pytest.raises(Overloaded, match="free up disk space"):
             await node.fetch(SHA256, ["b"])
         assert len(came) == 1, "it is looked at before the first part is written"
         assert not list((tmp_path / "a").iterdir())

@@ -202,7 +202,7 @@ def test_a_copy_that_does_not_fit_is_refused_and_the_state_stays(
         monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=1000))
     else:
         monkeypatch.setattr(Path, "open", raising(OSError(errno.ENOSPC, "No space left on device")))
-    with pytest.raises(NoSpace, match="make room"):
+    with pytest.raises(NoSpace, match="free up disk space"):
         reception.write(data)
     monkeypatch.undo()
     reception.discard()

@@ -72,7 +72,7 @@ def test_a_wrong_root_key_and_every_changed_byte_give_one_clear_error() -> None:
             Keyring.unwrap(bytes(changed), ROOT)
         messages.add(tampered.value.message)
     assert len(messages) == 1
-    assert "root key is another one" in messages.pop()
+    assert "root key is wrong" in messages.pop()
 
 
 def test_short_and_foreign_blobs_are_refused() -> None:
@@ -99,7 +99,7 @@ def test_short_and_foreign_blobs_are_refused() -> None:
 def test_a_blob_that_opens_and_is_no_keyring_is_refused(content: bytes) -> None:
     header = b"\x01" + bytes(12)
     blob = header + AESGCM(ROOT).encrypt(header[1:], content, b"holdfast/keyring" + header)
-    with pytest.raises(Corruption, match="not a keyring"):
+    with pytest.raises(Corruption, match="not a valid keyring"):
         Keyring.unwrap(blob, ROOT)
 
 
