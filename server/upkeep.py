@@ -7,6 +7,7 @@ from functools import partial
 
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.periodic import PeriodicWork
@@ -43,7 +44,13 @@ class Upkeep:
             secondary=replication.is_secondary,
             check_side_effects=replication.fence.check_side_effects,
         )
-        self._housekeeper = Housekeeper(consensus, barrier=barrier, runtime=runtime, secondary=replication.is_secondary)
+        self._housekeeper = Housekeeper(
+            consensus,
+            barrier=barrier,
+            runtime=runtime,
+            secondary=replication.is_secondary,
+            removed_mounts=RemovedMounts(replication),
+        )
         self._namespaces = replication.own_namespaces(consensus, barrier)
         self._filters = replication.path_filters(consensus, barrier)
         self.leases = ExpirationManager(

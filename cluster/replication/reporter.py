@@ -48,6 +48,7 @@ class Reporter:
         self._under_way: dict[str, asyncio.Task[wire.Reported | None]] = {}
         self._last_s = runtime.monotonic()
         self._silent_until_s = float("-inf")
+        self.released: wire.Released | None = None
         self.supported_level = 0
         """The highest feature level that this cluster and its own secondaries support; 0 while that is unknown."""
 
@@ -74,6 +75,7 @@ class Reporter:
                 revision=0 if bookmark is None else bookmark.revision,
                 lag_ms=min(int(self._receiver.lag_s * 1000), 2**53) if progress.current_s > 0 else -1,
                 canary=self._receiver.canary,
+                released=self.released,
                 supported_level=self.supported_level,
                 heirs=() if current is standing else tuple(one.site for one in current.secondaries),
             )

@@ -140,6 +140,15 @@ class Proposed(msgspec.Struct, frozen=True):
     duplicate: bytes | None = None
 
 
+class Released(msgspec.Struct, frozen=True):
+    """A performance secondary has no leases of the mounts that were removed up to `revision` of the primary's `epoch`,
+    except for the mounts whose UUIDs are in `leased`."""
+
+    epoch: str
+    revision: Count
+    leased: tuple[str, ...] = ()
+
+
 class Report(msgspec.Struct, frozen=True):
     """How a secondary is, once a second to every node of its primary. echo: the stamp of the last answer that it got
     from this node; the primary's contact is as old as that. heirs: see Secondary.
@@ -156,6 +165,7 @@ class Report(msgspec.Struct, frozen=True):
     echo: float = 0.0
     heirs: tuple[Site, ...] = ()
     canary: Canary | None = None
+    released: Released | None = None
     supported_level: int = FeatureLevel.V0_2.value
 
 

@@ -6,7 +6,8 @@ prefix is removed from that list once it is empty, so the work survives crashes 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
+from typing import Protocol
 
 import structlog
 
@@ -35,10 +36,25 @@ async def scopes_after(txn: Transaction, path: str | None, count: int) -> list[S
     return [scope for scope in map(table.scope, paths) if scope is not None]
 
 
-class GarbageCollector:
-    """Cycles through the mount and namespace tables. Its only state is a cursor, so it can restart at any time."""
+class RemovedMounts(Protocol):
+    """Tells a primary which removed mounts its performance secondaries still have leases of."""
 
-    def __init__(self) -> None:
+    def begin_scan(self) -> Callable[[Collection[str]], None]:
+        """On a secondary: return a function to call, after a scan, with the removed mounts that still have leases."""
+        ...
+
+    def still_needed(self, mounts: Collection[str], removed_at: int) -> bool:
+        """On the primary: return whether a secondary may still have leases of mounts removed by that revision."""
+        ...
+
+
+class GarbageCollector:
+    """Cycles through the mount and namespace tables. It needs none of its state, so it can restart at any time."""
+
+    def __init__(self, removed_mounts: RemovedMounts | None = None) -> None:
+        self._removed_mounts = removed_mounts
+        self._removed_at: dict[str, int] = {}
+        self._removed_at_primary: set[str] = set()
         self._after: str | None = None
         self._revoking: set[str] = set()
         self.dropped = 0
@@ -59,6 +75,7 @@ class GarbageCollector:
 
     async def step_own(self, txn: Transaction) -> bool:
         """Like `step`, on a secondary: delete local data of namespaces and mounts that the primary has removed."""
+        await self._revoke_leases_of_removed(txn)
         known = {namespace.uuid for namespace in (await stored_namespaces(txn)).by_path.values()}
         for uuid in await _names(txn, LOCAL_NAMESPACES):
             below = f"{LOCAL_NAMESPACES}/{uuid}"
@@ -77,12 +94,43 @@ class GarbageCollector:
                 return True
         return False
 
+    async def _revoke_leases_of_removed(self, txn: Transaction) -> None:
+        """On a secondary: revoke this cluster's leases of the mounts that the primary is removing, and report which of
+        them still have leases."""
+        report = None if self._removed_mounts is None else self._removed_mounts.begin_scan()
+        removed: set[str] = set()
+        for prefix in (await stored_namespaces(txn)).dropping:
+            removed.update(await _mounts_below(txn, prefix))
+        for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1):
+            record = await txn.get(scope.shared(MOUNTS_NAME))
+            if record is not None:
+                removed.update(prefix.rpartition("/")[2] for prefix in MountTable.decode(record).dropping)
+        leased = [uuid for uuid in sorted(removed) if await self._has_leases(txn, [uuid])]
+        self.dropped += len(removed - self._removed_at_primary)
+        self._removed_at_primary = removed
+        if report is not None and await txn.unchanged():
+            report(leased)
+
+    def _secondaries_need(self, txn: Transaction, table: str, prefix: str, uuids: Sequence[str]) -> bool:
+        """Return whether the records below a prefix must stay for a secondary. table: the path of the record that
+        lists the prefix as removed."""
+        if self._removed_mounts is None or not prefix.startswith("shared/"):
+            return False
+        first_seen = prefix not in self._removed_at
+        removed_at = self._removed_at.setdefault(prefix, txn.revisions[txn.physical(table)])
+        if not self._removed_mounts.still_needed(uuids, removed_at):
+            del self._removed_at[prefix]
+            return False
+        self.dropped += first_seen  # the sweep of this cluster's tokens does not wait for the secondaries
+        return True
+
     async def _collect_namespaces(self, txn: Transaction) -> bool:
         table = await stored_namespaces(txn)
         if not table.dropping:
             return False
         for prefix in table.dropping:
-            if await self._has_leases(txn, await _mounts_below(txn, prefix)):
+            uuids = await _mounts_below(txn, prefix)
+            if await self._has_leases(txn, uuids) or self._secondaries_need(txn, TABLE_PATH, prefix, uuids):
                 continue
             if not await remove_below(txn, prefix, PIECE):
                 others = [other for other in table.dropping if other != prefix]
@@ -98,7 +146,8 @@ class GarbageCollector:
         if table is None:
             return False
         for prefix in table.dropping:
-            if await self._has_leases(txn, [prefix.rpartition("/")[2]]):
+            uuids = [prefix.rpartition("/")[2]]
+            if await self._has_leases(txn, uuids) or self._secondaries_need(txn, table_path, prefix, uuids):
                 continue
             if not await remove_below(txn, prefix, PIECE):
                 others = [other for other in table.dropping if other != prefix]

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
-from holdfast.core.background.garbage_collection import PIECE, GarbageCollector, scopes_after
+from holdfast.core.background.garbage_collection import PIECE, GarbageCollector, RemovedMounts, scopes_after
 from holdfast.core.identity.mfa import logins as mfa_logins
 from holdfast.core.identity.mfa.logins import PENDING_PREFIX
 from holdfast.core.identity.oidc.upkeep import tidy
@@ -55,12 +55,13 @@ class Housekeeper:
         barrier: Callable[[], Barrier],
         runtime: Runtime,
         secondary: Callable[[], bool] = lambda: False,
+        removed_mounts: RemovedMounts | None = None,
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
         self._secondary = secondary
         self._runtime = runtime
-        self._collector = GarbageCollector()
+        self._collector = GarbageCollector(removed_mounts)
         self._term = -1
         self._cursor = _BEGINNING
         self._swept_for = 0

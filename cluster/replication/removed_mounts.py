@@ -1,0 +1,46 @@
+"""Keeps the records of a removed mount at the primary until every performance secondary has revoked its own leases of
+that mount: an engine needs its configuration to revoke a credential."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from holdfast.cluster.replication import wire
+from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.replication.replication import Replication
+from holdfast.storage.feature_level import FeatureLevel
+
+
+class RemovedMounts:
+    """Both sides of that agreement, for the garbage collector of a leader."""
+
+    def __init__(self, replication: Replication) -> None:
+        self._replication = replication
+
+    def begin_scan(self) -> Callable[[Collection[str]], None]:
+        """On a secondary: note how far the copy is. Return a function that reports, after a scan of all removed mounts,
+        the UUIDs of those that still have leases."""
+        bookmark = self._replication.receiver.current
+
+        def report(leased: Collection[str]) -> None:
+            if bookmark is not None and bookmark.whole:
+                self._replication.reporter.released = wire.Released(bookmark.epoch, bookmark.revision, tuple(leased))
+
+        return report
+
+    def still_needed(self, mounts: Collection[str], removed_at: int) -> bool:
+        """On the primary: return whether a secondary may still have leases of mounts that were removed at or before a
+        revision. At feature level 1 nothing waits, because a secondary that runs 0.2.0 never reports."""
+        standing = self._replication.standings.current
+        if standing is None or self._replication.receiver.state.feature_level < FeatureLevel.V0_3:
+            return False
+        for secondary in standing.secondaries:
+            if secondary.mode is not Mode.PERFORMANCE:
+                continue
+            heard = self._replication.source.heard.get(secondary.id)
+            released = None if heard is None else heard.report.released
+            if released is None or released.epoch != standing.epoch.id or released.revision < removed_at:
+                return True
+            if not set(mounts).isdisjoint(released.leased):
+                return True
+        return False

@@ -1,0 +1,97 @@
+"""Credentials that a performance secondary created are revoked when their mount or namespace is removed."""
+
+import asyncio
+from typing import Any
+
+import pytest
+from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.core_node import settled
+from support.lease_rig import Counts
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication.removed_mounts import RemovedMounts
+from holdfast.core.background.housekeeping import Housekeeper
+from holdfast.core.leases.expiration_manager import ExpirationManager
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import Engine, NewLease, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.storage.transaction import Transaction
+
+
+class UsersEngine:
+    """Creates users in an outside system, and needs its stored configuration to drop them."""
+
+    type = "users"
+    help = "Creates users."
+
+    def __init__(self) -> None:
+        self.users = 0
+
+    def paths(self) -> tuple[PathSpec, ...]:
+        async def configure(_ctx: Any, view: StorageView) -> Response:
+            view.put("config", b"address")
+            return Response()
+
+        async def create(_ctx: Any, _view: StorageView) -> Response:
+            self.users += 1
+            return Response(data={}, lease=NewLease(ttl_s=3600))
+
+        return (
+            PathSpec("config", {Operation.UPDATE: OperationSpec(configure, "Configure it.")}, "The configuration."),
+            PathSpec("creds", {Operation.READ: OperationSpec(create, "Create one.", writes=True)}, "Users."),
+        )
+
+    async def revoke(self, _context: Any, view: StorageView) -> None:
+        assert await view.get("config") is not None
+        self.users -= 1
+
+
+def housekeeper(cluster: ConnectedCluster) -> Housekeeper:
+    replication = cluster.replication
+    return cluster.housekeeper(
+        secondary=lambda: replication.standings.secondary, removed_mounts=RemovedMounts(replication)
+    )
+
+
+async def revoke_due_leases(cluster: ConnectedCluster, engine: Engine) -> None:
+    manager = ExpirationManager(
+        cluster.consensus,
+        barrier=cluster.open_barrier,
+        engines={engine.type: engine},
+        runtime=cluster.runtime,
+        observer=Counts(),
+        rate_per_s=1e9,
+    )
+    for _ in range(20):
+        await manager.turn()
+        await asyncio.sleep(0.5)
+        cluster.time += 0.5
+
+
+@pytest.mark.parametrize("removed", ["sys/mounts/db", "sys/namespaces/team"])
+@virtual
+async def test_a_removed_mount_stays_until_the_secondary_has_revoked_its_credentials(removed: str) -> None:
+    engine, namespace = UsersEngine(), "team" if "team" in removed else ""
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await primary.ask("update", "sys/namespaces/team")
+        await primary.ask("update", "sys/mounts/db", {"type": "users"}, namespace=namespace)
+        await primary.ask("update", "db/config", namespace=namespace)
+        await secondary.catch_up(primary)
+        await secondary.ask("read", "db/creds", namespace=namespace)
+        await primary.ask("delete", removed)
+        keepers = housekeeper(primary), housekeeper(secondary)
+
+        async def collect_garbage() -> None:
+            for _ in range(3):
+                for keeper in keepers:
+                    await settled(keeper)
+                    await asyncio.sleep(2)
+
+        await collect_garbage()
+        await revoke_due_leases(secondary, engine)
+        assert engine.users == 0
+        await collect_garbage()
+        txn = Transaction(primary.consensus, primary.open_barrier())
+        assert not (await mount_table(txn, ROOT)).dropping
+        assert not (await stored_namespaces(txn)).dropping
