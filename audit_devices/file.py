@@ -1,11 +1,11 @@
-"""The audit device `file`: one JSON object a line, appended to a file that the device rotates by size and by age.
+"""The `file` audit device: appends one JSON object per line to a file, which it rotates by size and age.
 
-One thread does the writing, so that a slow disk holds up no event loop; entries that arrive meanwhile are written
-together. An entry is kept when the operating system has it: it survives the process, and with `sync=true` a power
-failure too. A write that fails part of the way is cut off again, so that the file always ends in a whole line.
+A dedicated thread writes, so that a slow disk does not block the event loop. Entries that arrive meanwhile are batched.
+An entry counts as recorded once the operating system has it: it survives a crash of the process and, with `sync=true`,
+a power failure. A partial write is truncated, so the file always ends with a complete line.
 
-With `file_path=stdout` the lines go to the node's standard output, for whoever collects that of containers: a new chain
-begins with each start. The node's own log is on standard error.
+With `file_path=stdout` the lines go to the node's standard output, for container log collectors, and each start begins
+a new hash chain. The node's own log goes to standard error.
 """
 
 from __future__ import annotations
@@ -29,61 +29,61 @@ from holdfast.core.plugin.helpers.sizes import size
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 LINE_BYTES_MAX = 16 * 1024 * 1024
-"""The longest last line that is looked for in a file, in bytes."""
+"""How far back from the end of a file to search for its last line, in bytes."""
 
 _STDOUT = "stdout"
 _BATCH_MAX = 256
 
 WRITE_BACK_BYTES = 1024 * 1024
-"""How much is written before the disk begins with it. Left to the system, hundreds of megabytes come together, and the
-log of the cluster, which is synced for each write, waits behind them for up to half a second."""
+"""How much is written before writeback is started. Otherwise hundreds of megabytes accumulate, and each sync of the
+Raft log waits behind them for up to half a second.
+"""
 
 _WAITING_MAX = 2048
-"""How many entries may wait for the writer: those of requests that gave up stand in the queue while a disk hangs."""
+"""The limit of the writer's queue. While a disk hangs, the entries of abandoned requests stay queued."""
 
 _OPTIONS: Mapping[str, Field] = {
     "file_path": Text(
-        'Where to write, an absolute path; {node_id} in it stands for the node\'s id. Or "stdout".', bytes_max=4096
+        'Absolute path of the log file, or "stdout". {node_id} in the path is replaced with the node\'s ID.',
+        bytes_max=4096,
     ),
-    "mode": Text('The file\'s permissions, octal; "0600" when not given.'),
-    "rotate_bytes": Text('Start a new file at this size, e.g. "100MiB"; 0 for never.'),
-    "rotate_duration": Duration('Start a new file at this age, e.g. "24h"; 0 for never.', default=0),
-    "rotate_max_files": Integer("How many rotated files to keep; 0 for all.", maximum=100_000, default=0),
-    "sync": Boolean("Whether to answer only when the entry is on the disk (fdatasync).", default=False),
+    "mode": Text('File permissions in octal. Defaults to "0600".'),
+    "rotate_bytes": Text('Rotate the file at this size, such as "100MiB". 0 disables rotation by size.'),
+    "rotate_duration": Duration('Rotate the file at this age, such as "24h". 0 disables rotation by age.', default=0),
+    "rotate_max_files": Integer("Number of rotated files to keep. 0 keeps all of them.", maximum=100_000, default=0),
+    "sync": Boolean("Sync each entry to disk (fdatasync) before responding to the request.", default=False),
 }
 
 
 class FileDevice:
-    """See the module."""
+    """The `file` audit device type."""
 
     type = "file"
     options: Mapping[str, Field] = _OPTIONS
 
     def check(self, options: Mapping[str, str]) -> None:
-        """See AuditDeviceType."""
         _Settings(options, "node")
 
     def folder(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
-        """See WritesFiles."""
+        """Return the directory that the device writes to, or None for standard output."""
         settings = _Settings(options, node_id)
         return None if settings.to_stdout else settings.path.parent
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
-        """See AuditDeviceType."""
         settings = _Settings(options, node_id)
         sink = (_StdoutSink if settings.to_stdout else _FileSink)(settings, chain)
         opening = asyncio.get_running_loop().run_in_executor(None, sink.open)
         try:
             await asyncio.shield(opening)
         except asyncio.CancelledError:
-            # The thread goes on. What it opens late must not stay locked by nobody, or no later try would succeed.
+            # The thread keeps running. A file that it opens later must be closed, or its lock would block every retry.
             opening.add_done_callback(sink.abandon)
             raise
         return sink
 
 
 class _Settings:
-    """The options, read. Sizes in bytes, ages in seconds; 0 for none."""
+    """The parsed options. Sizes are in bytes and ages in seconds, with 0 for no limit."""
 
     def __init__(self, options: Mapping[str, str], node_id: str) -> None:
         given = parse(options, _OPTIONS)
@@ -98,7 +98,7 @@ class _Settings:
             self.mode = -1
         if not 0 <= self.mode <= 0o666 or self.mode & 0o111 or not self.mode & stat.S_IWUSR:
             raise InvalidArgument(
-                'mode must be octal permissions that its owner can write with and nobody execute, e.g. "0600"',
+                'mode must be octal permissions with write access for the owner and no execute bits, such as "0600"',
                 field="mode",
             )
         self.rotate_bytes = _size(given["rotate_bytes"] or "0")
@@ -106,7 +106,9 @@ class _Settings:
         self.files_max: int = given["rotate_max_files"]
         self.sync: bool = given["sync"]
         if self.to_stdout and (self.sync or self.rotate_bytes or self.rotate_s):
-            raise InvalidArgument("standard output is not synced or rotated here: leave that out", field="options")
+            raise InvalidArgument(
+                "sync and the rotate options cannot be used with file_path=stdout: omit them", field="options"
+            )
 
 
 def _size(text: str) -> int:
@@ -120,7 +122,7 @@ def _size(text: str) -> int:
 
 
 class _Waiting:
-    """Entries on their way to the writer, together. They end exactly once."""
+    """Entries that are queued together for the writer. Their future completes exactly once."""
 
     __slots__ = ("_future", "_loop", "entries")
 
@@ -133,7 +135,7 @@ class _Waiting:
         await self._future
 
     def end(self, error: Exception | None) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits any more
+        with contextlib.suppress(RuntimeError):  # the event loop is closed, so no caller is waiting
             self._loop.call_soon_threadsafe(self._end, error)
 
     def _end(self, error: Exception | None) -> None:
@@ -146,7 +148,7 @@ class _Waiting:
 
 
 class _FileSink:
-    """The open file and its writer thread, which alone touches them."""
+    """An open log file and its writer thread. Only that thread touches the file."""
 
     def __init__(self, settings: _Settings, chain: Chain) -> None:
         self._settings = settings
@@ -159,43 +161,42 @@ class _FileSink:
         self._closed = False
 
     def open(self) -> None:
-        """Open the file and go on with its chain. Raises OSError, FailedPrecondition."""
+        """Open the file and resume its hash chain. Raises OSError or FailedPrecondition."""
         self._open_file()
         self._thread.start()
 
     def abandon(self, opening: asyncio.Future[None]) -> None:
-        """Let go of what was opened for nobody."""
+        """Close a file whose opening completed after the caller was cancelled."""
         if not opening.cancelled() and opening.exception() is None and not self._closed:
             self._closed = True
             self._entries.put(None)
 
     async def write(self, entry: bytes) -> None:
-        """See AuditSink."""
         await self.write_all((entry,))
 
     async def write_all(self, entries: Sequence[bytes]) -> None:
-        """See AuditSink."""
         if self._closed:
             raise FailedPrecondition("the audit device is closed")
         if self._entries.qsize() >= _WAITING_MAX:
-            raise FailedPrecondition("the audit file's disk has taken nothing for too long: entries wait already")
+            raise FailedPrecondition(
+                "the audit queue is full: the disk of the audit file has not accepted writes for too long"
+            )
         waiting = _Waiting(entries)
         self._entries.put(waiting)
         try:
             await waiting.kept()
         except asyncio.CancelledError:
-            waiting.entries = ()  # nobody waits any more: a writer that has not begun leaves it out
+            waiting.entries = ()  # the writer skips these entries unless it has started on them
             raise
 
     async def close(self) -> None:
-        """See AuditSink."""
         if not self._closed:
             self._closed = True
             self._entries.put(None)
             await asyncio.get_running_loop().run_in_executor(None, self._thread.join)
 
     def _run(self) -> None:
-        """Write what arrives, in order, until None arrives."""
+        """Write queued entries in order, until None is dequeued."""
         ended = False
         while not ended:
             batch = [self._entries.get()]
@@ -237,13 +238,13 @@ class _FileSink:
             self._write_back()
 
     def _write_back(self) -> None:
-        """Have the disk begin with what was written. A file system that cannot do that does it when it likes."""
+        """Start writeback of the written data. If the file system does not support this, it writes back later."""
         start, self._written_back = min(self._written_back, self._size), self._size
         with contextlib.suppress(OSError):
             os.posix_fadvise(self._descriptor, start, self._size - start, os.POSIX_FADV_DONTNEED)
 
     def _cut_off(self) -> None:
-        """After a write that failed: the file ends where it ended before, or is opened anew with the next entry."""
+        """Undo a failed write by truncating the file. If that fails, the next entry reopens the file."""
         try:
             os.ftruncate(self._descriptor, self._size)
         except OSError:
@@ -251,13 +252,13 @@ class _FileSink:
             self._descriptor = -1
 
     def _follow_the_path(self) -> None:
-        """Be at the file that the path names now: another program may have moved ours, or it is time for the next."""
+        """Reopen the file if another program has moved it, and rotate it if that is due."""
         if self._descriptor >= 0:
             try:
                 named = os.stat(self._settings.path)
                 ours = os.fstat(self._descriptor)
                 if (named.st_dev, named.st_ino) == (ours.st_dev, ours.st_ino):
-                    self._size = ours.st_size  # someone may have cut it
+                    self._size = ours.st_size  # another program may have truncated it
                     if self._due():
                         self._rotate()
                     return
@@ -275,7 +276,7 @@ class _FileSink:
         return self._size > 0 and bool(old or (settings.rotate_bytes and self._size >= settings.rotate_bytes))
 
     def _rotate(self) -> None:
-        """Move the file aside under the next number, and go on in a new one."""
+        """Rename the file with the next sequence number, and continue in a new file."""
         path = self._settings.path
         rotated = self._rotated()
         number = int(rotated[-1].name[len(path.name) + 1 :]) + 1 if rotated else 1
@@ -288,7 +289,7 @@ class _FileSink:
                 old.unlink(missing_ok=True)
 
     def _rotated(self) -> list[Path]:
-        """The files moved aside, the oldest first."""
+        """List the rotated files, oldest first."""
         path = self._settings.path
         begin = f"{path.name}."
         found = [file for file in path.parent.iterdir() if file.name.startswith(begin)]
@@ -296,24 +297,26 @@ class _FileSink:
         return sorted(found, key=lambda file: int(file.name[len(begin) :]))
 
     def _open_file(self, *, go_on: bool = True) -> None:
-        """Open the file, alone. go_on: continue the chain of its last line, or of the newest rotated file; else the
-        chain that this device has."""
+        """Open and lock the file.
+
+        go_on: resume the hash chain from its last line or the newest rotated file, instead of from this device's state.
+        """
         settings = self._settings
         flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
         descriptor = os.open(settings.path, flags, settings.mode)
         try:
             status = os.fstat(descriptor)
             if not stat.S_ISREG(status.st_mode):
-                raise FailedPrecondition("file_path names something that is not a regular file")
+                raise FailedPrecondition("file_path is not a regular file")
             try:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise FailedPrecondition(
-                    "another process writes this file: give each node its own, with {node_id} in file_path"
+                    "another process is writing this file: give each node its own file, with {node_id} in file_path"
                 ) from None
             size = _whole_lines(descriptor, status.st_size)
             if size < status.st_size:
-                os.ftruncate(descriptor, size)  # half a line, of an entry that was never acknowledged
+                os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
             if go_on:
                 self._go_on_after(descriptor, size)
         except BaseException:
@@ -340,28 +343,28 @@ class _StdoutSink(_FileSink):
         self._descriptor = os.dup(1)
 
     def _follow_the_path(self) -> None:
-        """There is nothing to follow."""
+        """Do nothing: standard output has no path."""
 
     def _cut_off(self) -> None:
-        """What was written of a line stays: end it, and the chain with it."""
+        """Terminate the partial line, which cannot be removed, and start a new hash chain."""
         self._chain.begin_anew()
         with contextlib.suppress(OSError):
             os.write(self._descriptor, b"\n")
 
 
 def _whole_lines(descriptor: int, size: int) -> int:
-    """How many bytes of a file are whole lines."""
+    """Return the offset after the last complete line of a file."""
     if not size:
         return 0
     tail_from = max(0, size - LINE_BYTES_MAX)
     newline = os.pread(descriptor, size - tail_from, tail_from).rfind(b"\n")
     if newline < 0 and tail_from:
-        raise FailedPrecondition("the file's last line is too long to be one of an audit log: move the file away")
+        raise FailedPrecondition("the file's last line is too long for an audit log: move the file away")
     return tail_from + newline + 1
 
 
 def _last_line(descriptor: int, end: int) -> bytes:
-    """The line that ends, with its newline, at `end`."""
+    """Return the line whose newline ends at the offset `end`."""
     begin = max(0, end - 1 - LINE_BYTES_MAX)
     text = os.pread(descriptor, end - 1 - begin, begin)
     return text[text.rfind(b"\n") + 1 :]

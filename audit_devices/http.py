@@ -1,8 +1,7 @@
-"""The audit device `http`: entries as lines of JSON in the body of a POST (application/x-ndjson).
+"""The `http` audit device: POSTs entries as newline-delimited JSON (application/x-ndjson).
 
-An entry counts as recorded when the receiver has answered its request with a status of 200 to 299. Entries that arrive
-while a request is under way go together in the next one; each is answered only after its own. A receiver that answers
-late or not at all is asked again with the same lines, so it may see a line twice.
+An entry counts as recorded once the receiver responds with a 2xx status. Entries that arrive while a request is in
+flight are batched into the next one. After a timeout the same lines are sent again, so a receiver may see duplicates.
 """
 
 from __future__ import annotations
@@ -28,41 +27,40 @@ LINE_BYTES_MAX = 16 * 1024 * 1024
 _ANSWER_BYTES_MAX = 64 * 1024
 
 _AGAIN = (408, 425, 429)
-"""Statuses below 500 that say nothing of what was sent."""
+"""The 4xx statuses that are retried, because they do not reject the content."""
 
 _UNAUTHORIZED = (401, 403)
 
 _OPTIONS: Mapping[str, Field] = {
-    "uri": Text('Where to POST, e.g. "https://collector.example/audit".', bytes_max=4096),
+    "uri": Text('URL to POST entries to, such as "https://collector.example/audit".', bytes_max=4096),
     "ca_file": Text(
-        "For https: the certificates to trust, a file on every node; the system's when not given.", bytes_max=4096
+        "Path, on every node, of the CA certificates that verify an https receiver. Defaults to the system's CAs.",
+        bytes_max=4096,
     ),
     "authorization_file": Text(
-        "A file on every node that holds the value of the header Authorization; https only.", bytes_max=4096
+        "Path, on every node, of a file with the value of the Authorization header. Requires https.", bytes_max=4096
     ),
-    "write_timeout": Text('How long a request may take, e.g. "1500ms" (the default).'),
+    "write_timeout": Text('Timeout of each request. Defaults to "1500ms".'),
 }
 
 
 class HttpDevice:
-    """See the module."""
+    """The `http` audit device type."""
 
     type = "http"
     options: Mapping[str, Field] = _OPTIONS
 
     def check(self, options: Mapping[str, str]) -> None:
-        """See AuditDeviceType."""
         _Settings(options)
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:  # noqa: ARG002
-        """See AuditDeviceType."""
         settings = _Settings(options)
         sender = Sender(_Posts(settings), chain, timeout_s=settings.timeout_s, line_bytes_max=LINE_BYTES_MAX)
         return await sender.open()
 
 
 class _Settings:
-    """The options, read."""
+    """The parsed options."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         given = parse(options, _OPTIONS)
@@ -70,16 +68,18 @@ class _Settings:
         self.tls, self.target = _parts(self.uri)
         self.ca_file = _file(given, "ca_file")
         if self.ca_file and not self.tls:
-            raise InvalidArgument('ca_file goes with "https://" only', field="ca_file")
+            raise InvalidArgument('ca_file requires an "https://" uri', field="ca_file")
         self.authorization_file = _file(given, "authorization_file")
         if self.authorization_file and not self.tls:
-            raise InvalidArgument("an authorization goes over https only", field="authorization_file")
+            raise InvalidArgument('authorization_file requires an "https://" uri', field="authorization_file")
         self.timeout_s = write_timeout_s(given["write_timeout"])
 
 
 def _parts(uri: str) -> tuple[bool, str]:
     """Validate the URI. Return whether it uses TLS, and its path and query."""
-    wrong = InvalidArgument('uri must be "http://host[:port]/path" or "https://…", without a user', field="uri")
+    wrong = InvalidArgument(
+        'uri must be "http://host[:port]/path" or "https://host[:port]/path", without credentials', field="uri"
+    )
     if not uri.isascii() or any(not "!" <= character <= "~" for character in uri):
         raise wrong
     try:
@@ -114,20 +114,18 @@ class _Posts:
         self.acknowledges = True
 
     async def connect(self) -> bool:
-        """See Transport."""
         if self._connection is not None:
             return False
-        made = http.Connection(self._settings.uri, tls=self._context, proxy=node_proxy())
-        self._connection, self._thread = made, ThreadPoolExecutor(1, thread_name_prefix="audit-http")
+        connection = http.Connection(self._settings.uri, tls=self._context, proxy=node_proxy())
+        self._connection, self._thread = connection, ThreadPoolExecutor(1, thread_name_prefix="audit-http")
         try:
-            await asyncio.get_running_loop().run_in_executor(self._thread, made.connect, self._settings.timeout_s)
+            await asyncio.get_running_loop().run_in_executor(self._thread, connection.connect, self._settings.timeout_s)
         except BaseException:
             await self.close()
             raise
         return True
 
     async def send(self, lines: Sequence[bytes]) -> None:
-        """See Transport."""
         body = b"".join(line + b"\n" for line in lines)
         status = await self._post(body)
         if status in _UNAUTHORIZED and await self._authorized_anew():
@@ -136,7 +134,7 @@ class _Posts:
             return
         if 300 <= status < 500 and status not in _AGAIN:
             raise Refused(f"HTTP status {status}")
-        raise ConnectionError(f"the receiver answered with HTTP status {status}")
+        raise ConnectionError(f"the receiver returned HTTP status {status}")
 
     async def _post(self, body: bytes) -> int:
         assert self._connection is not None
@@ -147,7 +145,7 @@ class _Posts:
         return (await asyncio.get_running_loop().run_in_executor(self._thread, post)).status
 
     async def _authorized_anew(self) -> bool:
-        """Read the authorization again, after a refusal. Returns whether it was renewed."""
+        """Reread authorization_file after a rejection. Returns whether the value changed."""
         file, before = self._settings.authorization_file, self._headers.get("Authorization")
         if file:
             try:
@@ -158,7 +156,6 @@ class _Posts:
         return self._headers.get("Authorization") != before
 
     async def close(self) -> None:
-        """See Transport."""
         connection, thread, self._connection, self._thread = self._connection, self._thread, None, None
         if connection is not None and thread is not None:
             connection.abort()
@@ -172,5 +169,5 @@ def _authorization(path: str) -> str:
     except (OSError, ValueError):
         raise FailedPrecondition("authorization_file cannot be read on this node") from None
     if not value or len(value) > 8192 or not value.isprintable():
-        raise FailedPrecondition("authorization_file must hold one line: the value of the header Authorization")
+        raise FailedPrecondition("authorization_file must contain one line: the value of the Authorization header")
     return value

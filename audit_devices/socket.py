@@ -1,7 +1,8 @@
-"""The audit device `socket`: one JSON object a line, sent over TCP, UDP or a Unix socket. The options are Vault's.
+"""The `socket` audit device: sends one JSON object per line over TCP, UDP or a Unix socket. The options are Vault's.
 
-An entry counts as recorded when this machine's kernel has taken it for an open connection (TCP, Unix stream) or has
-sent it (UDP, Unix datagrams): the receiver acknowledges nothing. What is lost behind that shows as a gap in the chain.
+The receiver acknowledges nothing, so an entry counts as recorded once the local kernel has accepted it. An entry that
+is
+lost later shows as a gap in the hash chain.
 """
 
 from __future__ import annotations
@@ -19,24 +20,22 @@ from holdfast.proto.errors import InvalidArgument
 LINE_BYTES_MAX = 16 * 1024 * 1024
 
 _OPTIONS: Mapping[str, Field] = {
-    "address": Text("host:port, [IPv6]:port or, for unix, an absolute path."),
-    "socket_type": Text('"tcp" (the default), "udp" or "unix".', choices=("tcp", "udp", "unix")),
-    "write_timeout": Text('How long sending may take, e.g. "1500ms" (the default).'),
+    "address": Text("Address of the receiver: host:port, [IPv6]:port, or an absolute path if socket_type is unix."),
+    "socket_type": Text('Type of socket: "tcp" (the default), "udp" or "unix".', choices=("tcp", "udp", "unix")),
+    "write_timeout": Text('Timeout for sending a batch of entries. Defaults to "1500ms".'),
 }
 
 
 class SocketDevice:
-    """See the module."""
+    """The `socket` audit device type."""
 
     type = "socket"
     options: Mapping[str, Field] = _OPTIONS
 
     def check(self, options: Mapping[str, str]) -> None:
-        """See AuditDeviceType."""
         _sender(options, Chain(lambda _: ""))
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:  # noqa: ARG002
-        """See AuditDeviceType."""
         return await _sender(options, chain).open()
 
 

@@ -1,9 +1,9 @@
-"""The audit device `syslog`: to the syslog daemon of this machine, or to a remote one over UDP, TCP or TLS.
+"""The `syslog` audit device: sends entries to the local syslog daemon, or to a remote one over UDP, TCP or TLS.
 
-Remote messages are RFC 5424, one datagram each over UDP (RFC 5426), by octet counting over TCP (RFC 6587, 3.4.1) and
-TLS (RFC 5425). The local socket gets what glibc's syslog() sends it (RFC 3164 without a host). The message is the line,
-whole. No syslog transport acknowledges: an entry counts as recorded when this machine's kernel has taken it, and what
-is lost behind that shows as a gap in the chain.
+Remote messages follow RFC 5424: one per datagram over UDP (RFC 5426), and with octet counting over TCP (RFC 6587,
+3.4.1) and TLS (RFC 5425). The local socket gets the format of glibc's syslog() (RFC 3164 without a host). Each message
+holds one complete line. Syslog has no acknowledgements, so an entry counts as recorded once the local kernel has
+accepted it. An entry that is lost later shows as a gap in the hash chain.
 """
 
 from __future__ import annotations
@@ -25,15 +25,16 @@ from holdfast.proto.errors import InvalidArgument
 LOCAL_SOCKET = "unix:///dev/log"
 
 LINE_BYTES_MAX = 65_000
-"""The longest line, over any transport. Receivers have limits of their own. rsyslog loses its place in a TCP stream
-after a frame of over 200,000 bytes (MaxFrameSize), and with it every line that follows."""
+"""The line limit for all transports. Receivers have their own limits: after a TCP frame of over 200,000 bytes
+(MaxFrameSize), rsyslog loses the framing and every later line.
+"""
 
 _FACILITIES = (
     *("KERN", "USER", "MAIL", "DAEMON", "AUTH", "SYSLOG", "LPR", "NEWS", "UUCP", "CRON", "AUTHPRIV", "FTP"),
     *("NTP", "SECURITY", "CONSOLE", "CLOCK"),
     *(f"LOCAL{number}" for number in range(8)),
 )
-"""By their numbers (RFC 5424, table 1)."""
+"""The facilities, indexed by their codes (RFC 5424, table 1)."""
 
 _INFORMATIONAL = 6
 
@@ -41,34 +42,34 @@ _TAG = re.compile(r"[!-9;-Z\\^-~]{1,32}", re.ASCII)
 
 _OPTIONS: Mapping[str, Field] = {
     "address": Text(
-        'Where to: "unix:///dev/log" (the default), "udp://host:514", "tcp://host:601", "tls://host:6514".'
+        'Address of the syslog daemon: "unix:///dev/log" (the default), "udp://host:514",'
+        ' "tcp://host:601" or "tls://host:6514".'
     ),
-    "facility": Text('The facility; "AUTH" when not given.'),
-    "tag": Text('The name of the sending program; "holdfast" when not given.'),
+    "facility": Text('Syslog facility. Defaults to "AUTH".'),
+    "tag": Text('Syslog tag (the program name). Defaults to "holdfast".'),
     "ca_file": Text(
-        "For tls: the certificates to trust, a file on every node; the system's when not given.", bytes_max=4096
+        "Path, on every node, of the CA certificates that verify a tls:// receiver. Defaults to the system's CAs.",
+        bytes_max=4096,
     ),
-    "write_timeout": Text('How long sending may take, e.g. "1500ms" (the default).'),
+    "write_timeout": Text('Timeout for sending a batch of entries. Defaults to "1500ms".'),
 }
 
 
 class SyslogDevice:
-    """See the module."""
+    """The `syslog` audit device type."""
 
     type = "syslog"
     options: Mapping[str, Field] = _OPTIONS
 
     def check(self, options: Mapping[str, str]) -> None:
-        """See AuditDeviceType."""
         _Settings(options)
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
-        """See AuditDeviceType."""
         return await _Settings(options).sender(chain, node_id).open()
 
 
 class _Settings:
-    """The options, read."""
+    """The parsed options."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         given = parse(options, _OPTIONS)
@@ -92,11 +93,11 @@ class _Settings:
             )
         self.ca_file: str = given["ca_file"]
         if self.ca_file and (self.kind != "tls" or not self.ca_file.startswith("/")):
-            raise InvalidArgument('ca_file must be an absolute path, and goes with "tls://" only', field="ca_file")
+            raise InvalidArgument('ca_file must be an absolute path, and requires a "tls://" address', field="ca_file")
         self.timeout_s = write_timeout_s(given["write_timeout"])
 
     def sender(self, chain: Chain, node_id: str) -> Sender:
-        """The device. Raises FailedPrecondition when the certificates do not load."""
+        """Create the device's sender. Raises FailedPrecondition if ca_file cannot be loaded."""
         if self.path:
             transport = Datagrams(self.path, _local(self.priority, self.tag))
             return Sender(transport, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
@@ -112,7 +113,7 @@ class _Settings:
 
 
 def _local(priority: int, tag: str) -> Callable[[bytes], bytes]:
-    """What glibc's syslog() writes: local time without a year, the program and its process."""
+    """Return a formatter like glibc's syslog(): local time without a year, the tag and the process ID."""
 
     def message(line: bytes) -> bytes:
         now = datetime.now()  # noqa: DTZ005  (local time, as readers of this form expect)
@@ -123,7 +124,8 @@ def _local(priority: int, tag: str) -> Callable[[bytes], bytes]:
 
 
 def _rfc5424(priority: int, tag: str, node_id: str) -> Callable[[bytes], bytes]:
-    """RFC 5424, 6: version 1, microseconds in UTC, the host, the program, its process, no structured data."""
+    """Return a formatter for RFC 5424, section 6: UTC with microseconds, the node ID as PROCID, and no
+    structured data."""
     host = _printable(socket.gethostname(), 255)
     process = _printable(f"{node_id}", 128)
 

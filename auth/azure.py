@@ -1,9 +1,10 @@
-"""`azure`: a managed identity of Azure logs in with the token that Azure has signed for it. Names and meanings are
-Vault's; what a resource is, the token says itself. Azure's API is asked where it runs, for roles that want to know.
+"""The `azure` auth method: a managed identity logs in with its access token. The API is Vault's.
 
-config         the tenant, and where its keys are
-keys           those that were fetched
-roles/<name>   which identities, and what their tokens are like
+The token itself identifies the resource. Azure Resource Manager is contacted only for roles with bound_locations.
+
+config         the tenant and its JWKS URL
+keys           the fetched JWKS
+roles/<name>   the accepted identities and the token parameters
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
-_REFUSED = "the token is not one of an identity that this role takes, or it has ended"
+_REFUSED = "the Azure token is invalid or expired, or the role does not accept its identity"
 _PEM_BYTES_MAX = 64 * 1024
 
 _MACHINES = ("microsoft.compute/virtualmachines", "microsoft.compute/virtualmachinescalesets")
@@ -44,42 +45,54 @@ _RESOURCE = re.compile(
 )
 
 _CONFIG: Mapping[str, Field] = {
-    "tenant_id": Text("The tenant's id.", required=True, pattern="[0-9A-Za-z.-]+", rule="an id"),
-    "resource": Text("What tokens must be for (aud), such as https://vault.example.com.", required=True),
+    "tenant_id": Text("ID of the Microsoft Entra tenant.", required=True, pattern="[0-9A-Za-z.-]+", rule="a tenant ID"),
+    "resource": Text("Audience (aud) that tokens must have, such as https://vault.example.com.", required=True),
     "jwks_url": Text(
-        "Where its keys are (RFC 7517), such as https://login.microsoftonline.com/TENANT/discovery/keys.", required=True
+        "JWKS URL of the tenant, such as https://login.microsoftonline.com/TENANT/discovery/keys.", required=True
     ),
-    "jwks_ca_pem": Text("Whom to trust in asking there.", bytes_max=_PEM_BYTES_MAX),
-    "client_id": Text("An application that may read machines, for bound_locations."),
-    "client_secret": Text("Its secret; stays while the id and both URLs do.", secret=True),
-    "token_url": Text("Where it gets a token, such as https://login.microsoftonline.com/TENANT/oauth2/v2.0/token."),
-    "resource_manager_url": Text("Where machines are known, such as https://management.azure.com."),
+    "jwks_ca_pem": Text("PEM-encoded CA certificates that verify jwks_url.", bytes_max=_PEM_BYTES_MAX),
+    "client_id": Text("Client ID of an application that can read virtual machines. Needed for bound_locations."),
+    "client_secret": Text(
+        "Client secret of the application. An update may omit it unless client_id, token_url or"
+        " resource_manager_url changes.",
+        secret=True,
+    ),
+    "token_url": Text(
+        "OAuth token endpoint for the application, such as https://login.microsoftonline.com/TENANT/oauth2/v2.0/token."
+    ),
+    "resource_manager_url": Text("URL of Azure Resource Manager, such as https://management.azure.com."),
 }
 _LOCATES = ("client_id", "client_secret", "token_url", "resource_manager_url")
 _ROLE: Mapping[str, Field] = {
-    "bound_service_principal_ids": Texts("The identity's object id (oid), one of these; * for any.", default=None),
-    "bound_group_ids": Texts("One of its groups.", default=None),
-    "bound_subscription_ids": Texts("The subscription that its resource is in, one of these.", default=None),
-    "bound_resource_groups": Texts("The resource's group, one of these.", default=None),
-    "bound_scale_sets": Texts("The scale set that it is, one of these.", default=None),
-    "bound_locations": Texts("Where its machine runs, one of these, such as westeurope.", default=None),
+    "bound_service_principal_ids": Texts(
+        "Object IDs (oid) of the identities that can log in, or * for all.", default=None
+    ),
+    "bound_group_ids": Texts("Group IDs. The identity must be in at least one of the groups.", default=None),
+    "bound_subscription_ids": Texts(
+        "Subscription IDs. The identity's resource must be in one of the subscriptions.", default=None
+    ),
+    "bound_resource_groups": Texts("Resource groups. The identity's resource must be in one of them.", default=None),
+    "bound_scale_sets": Texts("Names of the virtual machine scale sets that can log in.", default=None),
+    "bound_locations": Texts(
+        "Locations, such as westeurope. The virtual machine must run in one of them.", default=None
+    ),
 }
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("The role.", required=True),
-    "jwt": Text("The token.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
+    "role": Text("Name of the role to log in with.", required=True),
+    "jwt": Text("Access token (JWT) of the managed identity.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
     **{
-        name: Text("Taken for the sake of clients: the token says it.")
+        name: Text("Accepted for compatibility with Vault and ignored: the value is taken from the token.")
         for name in ("subscription_id", "resource_group_name", "vm_name", "vmss_name", "resource_id")
     },
 }
 
 
 _GROUPS = ":groups"
-"""Under which name it is known in which groups of its role a login was."""
+"""The key of `Login.known` that records which of the role's bound groups the identity was in."""
 
 
 class Config(Redacted, frozen=True, kw_only=True):
-    """See _CONFIG."""
+    """The mount's configuration. `_CONFIG` describes the fields."""
 
     format: int = 1
     tenant_id: str
@@ -92,12 +105,12 @@ class Config(Redacted, frozen=True, kw_only=True):
     resource_manager_url: str = ""
 
     def keys(self) -> key_source.Config:
-        """Where they are."""
+        """Return the source of the tenant's signing keys."""
         return key_source.Config(jwks_url=self.jwks_url, ca_pem=self.jwks_ca_pem, algorithms=("RS256",))
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """See _ROLE."""
+    """A role. `_ROLE` describes the fields."""
 
     bound_service_principal_ids: tuple[str, ...] = ()
     bound_group_ids: tuple[str, ...] = ()
@@ -108,53 +121,55 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 class AzureMethod:
-    """See the module."""
+    """The `azure` auth method."""
 
-    help = "Logins of managed identities of Azure."
+    help = "Authenticate Azure managed identities."
 
     kind = "auth"
 
     type = "azure"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
             *_ROLES.paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Logs an identity in."),
+            login_path(_REFUSED, _login, _LOGIN, "Log in with the access token of a managed identity."),
         )
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """See RenewsLogins: by what the token of the login said, and the role as it is now."""
+        """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
         return await _ROLES.login_now(metadata, view, _check)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, config = ctx.data["role"].lower(), await _SETTINGS.load(view)
     role = await _ROLES.admitting(ctx, view, name)
-    said = await key_source.verified_claims(ctx, view, config.keys(), ctx.data["jwt"].strip())
+    jwt_claims = await key_source.verified_claims(ctx, view, config.keys(), ctx.data["jwt"].strip())
     wanted = claims.Role(bound_audiences=(config.resource,), user_claim="sub", groups_claim="groups")
-    claims.check(wanted, said, "", ctx.now)
+    claims.check(wanted, jwt_claims, "", ctx.now)
     tenant = config.tenant_id.lower()
-    issuer = str(said.get("iss", "")).lower().rstrip("/").removesuffix("/v2.0")
-    if str(said.get("tid", "")).lower() != tenant or not issuer.endswith(
+    issuer = str(jwt_claims.get("iss", "")).lower().rstrip("/").removesuffix("/v2.0")
+    if str(jwt_claims.get("tid", "")).lower() != tenant or not issuer.endswith(
         f"/{tenant}"
-    ):  # all tenants have the same keys
-        raise Refused("tid or iss is another tenant")
-    groups = claims.groups(wanted, said) or ()
-    metadata = {"role": name, "oid": str(said.get("oid", "")), **_resource(said)}
+    ):  # all tenants share the signing keys
+        raise Refused("the tid or iss claim names another tenant")
+    groups = claims.groups(wanted, jwt_claims) or ()
+    metadata = {"role": name, "oid": str(jwt_claims.get("oid", "")), **_resource(jwt_claims)}
     known = {_GROUPS: " ".join(one for one in groups if one.lower() in _lower(role.bound_group_ids))}
     if role.bound_locations:
         metadata["location"] = await _located(ctx, view, config, metadata)
     _check(role, metadata | known)
-    who = claims.user(wanted, said)
+    who = claims.user(wanted, jwt_claims)
     login = role.params.login(who, display_name=who, metadata=metadata, known=known)
     return msgspec.structs.replace(login, groups=groups)
 
 
 def _resource(said: Mapping[str, Any]) -> Mapping[str, str]:
-    """What a token says of the resource that the identity belongs to: a machine's own names that, one that several have
-    names itself, and the machine beside it."""
+    """Return the resource that a token identifies.
+
+    A system-assigned identity has its machine in xms_mirid. A user-assigned identity has itself there, and the machine
+    in xms_az_rid.
+    """
     found = _RESOURCE.fullmatch(str(said.get("xms_az_rid") or said.get("xms_mirid") or ""))
     if found is None:
         return {}
@@ -163,12 +178,14 @@ def _resource(said: Mapping[str, Any]) -> Mapping[str, str]:
 
 
 async def _located(ctx: HandlerContext, view: StorageView, config: Config, metadata: Mapping[str, str]) -> str:
-    """Where a machine or a scale set runs. Raises Refused, and Unavailable."""
+    """Return the location of a virtual machine or scale set. Raises Refused or Unavailable."""
     if not all(getattr(config, name) for name in _LOCATES):
-        raise Refused(f"Azure has to be asked where it runs: write {', '.join(_LOCATES)} to config")
+        raise Refused(f"bound_locations needs access to Azure Resource Manager: write {', '.join(_LOCATES)} to config")
     kind = metadata.get("resource_type", "")
     if kind not in _MACHINES:
-        raise Refused("bound_locations is for machines and scale sets, and the token is of something else")
+        raise Refused(
+            "bound_locations applies to virtual machines and scale sets, but the token is for another resource type"
+        )
     asking = await view.parsed("config", key_source.Asking)
     token = await asking.provider(ctx, access_token, config)
     place = (
@@ -179,44 +196,46 @@ async def _located(ctx: HandlerContext, view: StorageView, config: Config, metad
 
 
 def access_token(config: Config) -> str:
-    """Of the application that asks. Blocks. Raises Unavailable."""
+    """Obtain an access token for the configured application. Blocks. Raises Unavailable."""
     body = urlencode(
         {
-            "grant_type": "client_credentials", "client_id": config.client_id, "client_secret": config.client_secret,
+            "grant_type": "client_credentials",
+            "client_id": config.client_id,
+            "client_secret": config.client_secret,
             "scope": f"{config.resource_manager_url.rstrip('/')}/.default",
         }
-    )  # fmt: skip
+    )
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
     found = ask("Azure", config.token_url, "", body, form).get("access_token")
     if not isinstance(found, str):
-        raise Unavailable("Azure gives no token for client_id")
+        raise Unavailable("Azure returned no access token for client_id")
     return found
 
 
 def location(place: str, token: str) -> str:
-    """Where a resource runs; "" for one that is not there. Blocks. Raises Unavailable."""
+    """Return a resource's location, or "" if the resource does not exist. Blocks. Raises Unavailable."""
     headers = (("Authorization", f"Bearer {token}"),)
     return _plain(str(ask("Azure", f"{place}?api-version={_API_VERSION}", "", "", headers, (404,)).get("location", "")))
 
 
 def _plain(place: str) -> str:
-    """A location as Azure's API has it: West Europe is westeurope."""
+    """Normalize a location as Azure's API does: West Europe becomes westeurope."""
     return place.replace(" ", "").lower()
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
-    """Raise Refused unless a role takes an identity."""
+    """Raise Refused unless the role accepts the identity."""
     principals = role.bound_service_principal_ids
     if principals and metadata["oid"].lower() not in _lower(principals) and principals != ("*",):
-        raise Refused("bound_service_principal_ids leaves it out")
+        raise Refused("the identity does not match bound_service_principal_ids")
     if (
         role.bound_group_ids
         and _GROUPS in metadata
         and not _lower(role.bound_group_ids) & _lower(metadata[_GROUPS].split())
     ):
-        raise Refused("bound_group_ids holds none of its groups")
+        raise Refused("the identity's groups do not match bound_group_ids")
     if role.bound_locations and metadata.get("location", "") not in map(_plain, role.bound_locations):
-        raise Refused("bound_locations leaves it out")
+        raise Refused("the resource does not match bound_locations")
     scale_set = metadata.get("resource_type") == "microsoft.compute/virtualmachinescalesets"
     for member, value in (
         ("bound_subscription_ids", metadata.get("subscription_id")),
@@ -225,18 +244,18 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
     ):
         allowed = _lower(getattr(role, member))
         if allowed and value not in allowed:
-            raise Refused(f"{member} leaves it out")
+            raise Refused(f"the resource does not match {member}")
 
 
 def _lower(ids: Iterable[str]) -> set[str]:
-    """Ids and names as Azure compares them."""
+    """Convert IDs and names to lower case, because Azure compares them case-insensitively."""
     return {one.lower() for one in ids}
 
 
 def _check_role(role: Role) -> Sequence[str]:
     if not any(getattr(role, name) for name in _ROLE):
         raise InvalidArgument(
-            "the role would take every identity of the tenant: bind it, such as by bound_service_principal_ids",
+            "the role would accept every identity in the tenant: set a constraint such as bound_service_principal_ids",
             field="bound_service_principal_ids",
         )
     return ()
@@ -262,6 +281,6 @@ def _shown(config: Config) -> dict[str, Any]:
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _shown, help="The tenant, and where its keys are.", deletes=True, stays=_shown
+    Config, _CONFIG, _made, _shown, help="Configure the Azure tenant and its signing keys.", deletes=True, stays=_shown
 )
 _ROLES = Roles(Role, _ROLE, _check_role)

@@ -1,13 +1,13 @@
-"""`github`: members of an organisation at GitHub log in with a token of theirs. Names and meanings are Vault's.
+"""The `github` auth method: members of a GitHub organization log in with a personal access token. The API is Vault's.
 
-config         the organisation, and where GitHub's API is
-teams/<name>   what a team may do, at `map/teams/<name>`; "default" is everybody
-users/<name>   what somebody may do, at `map/users/<name>`
-seen/<name>    the teams that somebody was in at the last login, which renewals go by
-names/<id>     the name that an account had at its last login, so that it keeps its entity when it is renamed
+config         the organization and the URL of GitHub's API
+teams/<name>   a team's policies, at `map/teams/<name>`; "default" applies to all members
+users/<name>   a user's policies, at `map/users/<name>`
+seen/<name>    a user's teams at the last login, used for token renewal
+names/<id>     an account's name at its last login, so that a renamed account keeps its entity
 ids/<name>     the account that last logged in under a name
 
-The token goes to GitHub and is kept nowhere.
+The access token is sent to GitHub and never stored.
 """
 
 from __future__ import annotations
@@ -37,26 +37,36 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 PAGES_MAX = 10
-"""How many pages of a hundred organisations or teams are read."""
+"""The number of pages, of 100 organizations or teams each, that are read at most."""
 
-_REFUSED = "GitHub does not know the token, or its holder is not in the organisation"
+_REFUSED = "the GitHub token is invalid, or its owner is not a member of the organization"
 _WHO = "GitHub"
-_VALUE: Mapping[str, Field] = {"value": Policies("The policies.")}
+_VALUE: Mapping[str, Field] = {"value": Policies("Policies to attach to tokens.")}
 
 _CONFIG: Mapping[str, Field] = {
-    "organization": Text("The organisation's name.", required=True, pattern="[A-Za-z0-9_-]+", rule="a name at GitHub"),
-    "organization_id": Integer("Its id; GitHub is asked for it when it is not given."),
-    "base_url": Text("Where the API is: https://api.github.com, or that of GitHub Enterprise.", required=True),
+    "organization": Text(
+        "Name of the GitHub organization whose members can log in.",
+        required=True,
+        pattern="[A-Za-z0-9_-]+",
+        rule="a GitHub organization name",
+    ),
+    "organization_id": Integer("Numeric ID of the organization. If omitted, it is looked up on GitHub."),
+    "base_url": Text("URL of the GitHub API: https://api.github.com, or that of GitHub Enterprise.", required=True),
     **TOKEN_FIELDS,
 }
 _LOGIN: Mapping[str, Field] = {
-    "token": Text("A personal access token that may read organisations (read:org).", required=True, secret=True,
-                  pattern="[!-~]+", rule="a token")
-}  # fmt: skip
+    "token": Text(
+        "GitHub personal access token with the read:org scope.",
+        required=True,
+        secret=True,
+        pattern="[!-~]+",
+        rule="printable ASCII without spaces",
+    )
+}
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """See _CONFIG. params: of everybody's tokens."""
+    """The mount's configuration. params: the token parameters of all users."""
 
     format: int = 1
     organization: str
@@ -66,8 +76,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Member(msgspec.Struct, frozen=True):
-    """Somebody in the organisation. teams: their names, and those in addresses (slugs), as they are and in lower
-    case. id: the account's number, which survives a rename; 0 if unknown."""
+    """A member of the organization.
+
+    teams: team names and slugs, each as spelled and in lower case.
+    id: the account's number, which survives a rename; 0 if unknown.
+    """
 
     login: str
     teams: tuple[str, ...]
@@ -75,25 +88,29 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class GithubMethod:
-    """See the module."""
+    """The `github` auth method."""
 
-    help = "Logins of members of an organisation at GitHub."
+    help = "Authenticate members of a GitHub organization."
 
     kind = "auth"
 
     type = "github"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
-            *Entries("teams", _VALUE, "What teams may do.", path="map/teams").paths(),
-            *Entries("users", _VALUE, "What people may do beside that.", path="map/users").paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Logs a member in."),
+            *Entries("teams", _VALUE, "Assign policies to a GitHub team.", path="map/teams").paths(),
+            *Entries(
+                "users",
+                _VALUE,
+                "Assign policies to a GitHub user, in addition to those of the user's teams.",
+                path="map/users",
+            ).paths(),
+            login_path(_REFUSED, _login, _LOGIN, "Log in with a GitHub personal access token."),
         )
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """See RenewsLogins: by the teams of the last login, with the policies that they have now."""
+        """Re-evaluate a login for token renewal, with the current policies of the teams at the last login."""
         config, name = await _SETTINGS.find(view), metadata.get("username", "")
         seen = await load(view, f"seen/{name.lower()}") if name else None
         if config is None or seen is None or metadata.get("org") != config.organization:
@@ -106,9 +123,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     check_network(ctx, config.params)
     found = await ctx.compute(member, config.base_url, config.organization_id, ctx.data["token"])
     if found is None:
-        raise Refused("GitHub does not take the token")
+        raise Refused("GitHub rejected the token")
     if not found.login:
-        raise Refused("who has the token is not in the organisation, or the token may not read that (read:org)")
+        raise Refused("the token's owner is not in the organization, or the token lacks the read:org scope")
     path, seen = f"seen/{found.login.lower()}", Entry(groups=found.teams)
     if await load(view, path) != seen:
         view.put(path, msgspec.msgpack.encode(seen))
@@ -138,8 +155,10 @@ async def _login_of(view: StorageView, config: Config, found: Member) -> Login:
 
 
 def member(base_url: str, organization: int, token: str) -> Member | None:
-    """Who has a token; None when GitHub does not take it, and nobody's name when they are not in the organisation.
-    Blocks. Raises Unavailable."""
+    """Look up a token's owner. Blocks. Raises Unavailable.
+
+    Returns None if GitHub rejects the token, and a Member with an empty login if the owner is not in the organization.
+    """
     who = _get(f"{base_url}/user", token)
     if who is None:
         return None
@@ -151,7 +170,7 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
         names = {one for name in spelled for one in (name.lower(), name)}
         return Member(str(who["login"]), tuple(sorted(names)), int(who["id"]))
     except (KeyError, TypeError, ValueError):
-        raise Unavailable(f"{_WHO} answers otherwise than its API does: see base_url") from None
+        raise Unavailable(f"{_WHO} returned an unexpected response: check base_url") from None
 
 
 def _listed(url: str, token: str) -> Sequence[Any]:
@@ -167,7 +186,7 @@ def _listed(url: str, token: str) -> Sequence[Any]:
 
 
 def _get(url: str, token: str) -> Any:
-    """JSON; None for a token that GitHub does not take, or that may not read this."""
+    """GET a JSON document. Returns None if the token is invalid or may not read it."""
     headers = [("Accept", "application/vnd.github+json"), ("User-Agent", "holdfast")]
     if token:
         headers.append(("Authorization", f"Bearer {token}"))
@@ -175,15 +194,15 @@ def _get(url: str, token: str) -> Any:
     try:
         return None if answer is None else json.loads(answer)
     except (ValueError, RecursionError):
-        raise Unavailable(f"{_WHO} answers with something that is no JSON") from None
+        raise Unavailable(f"{_WHO} returned a response that is not JSON") from None
 
 
 def organization_id(base_url: str, name: str) -> int:
-    """An organisation's, which stays when it is called otherwise. Blocks. Raises InvalidArgument and Unavailable."""
+    """Look up an organization's ID, which survives a rename. Blocks. Raises InvalidArgument or Unavailable."""
     found = _get(f"{base_url}/orgs/{quote(name)}", "")
     if not isinstance(found, dict) or not isinstance(found.get("id"), int):
         raise InvalidArgument(
-            "GitHub shows no organisation of this name to everybody: give organization_id, too", field="organization"
+            "GitHub has no public organization with this name: set organization_id too", field="organization"
         )
     return int(found["id"])
 
@@ -205,6 +224,11 @@ def _shown(config: Config) -> dict[str, Any]:
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _shown, help="The organisation, and where GitHub's API is.", asks_outside=True,
+    Config,
+    _CONFIG,
+    _made,
+    _shown,
+    help="Configure the GitHub organization and API URL.",
+    asks_outside=True,
     stays=lambda config: {"organization": config.organization, "base_url": config.base_url},
-)  # fmt: skip
+)

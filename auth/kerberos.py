@@ -1,12 +1,12 @@
-"""`kerberos`: whoever has a ticket for this service logs in with it (SPNEGO, RFC 4559). Names and meanings are Vault's.
+"""The `kerberos` auth method: clients log in with a service ticket (SPNEGO, RFC 4559). The API is Vault's.
 
-config          the service's key, and what tokens are like
-config/ldap     a directory that knows the groups of people; without one, everybody has the policies of config
-groups/<name>   what a group may do
-seen/<name>     the groups that somebody was in at the last login, which renewals go by
-used/<...>      tickets that were shown: each counts once
+config          the service's keytab and the token parameters
+config/ldap     the LDAP server for group lookups; without it, all users get the policies of config
+groups/<name>   a group's policies
+seen/<name>     a user's groups at the last login, used for token renewal
+used/<...>      the replay cache
 
-What clients send is read by MIT's library in a process of its own: see `common/gssapi.py`.
+MIT Kerberos parses the client's token in a separate process: see `common/gssapi.py`.
 """
 
 from __future__ import annotations
@@ -46,29 +46,35 @@ from holdfast.proto.errors import InvalidArgument, Unavailable
 TIMEOUT_S = 5.0
 
 USED_S = 900
-"""How long a ticket is remembered: its time may differ from ours by five minutes, in seconds."""
+"""The minimum time in the replay cache, in seconds. It covers a clock skew of five minutes in either direction."""
 
 _AT_ONCE = threading.BoundedSemaphore(2)
-"""Tickets that are judged at once: each takes a process, and strangers send them."""
+"""Limits concurrent verifications: each starts a process, and unauthenticated clients trigger them."""
 
-_REFUSED = "the ticket is missing or not for this service, has ended, or may not be used from here"
+_REFUSED = "the Kerberos ticket is missing, expired or for another service, or login is not allowed from this address"
 
 _CONFIG: Mapping[str, Field] = {
-    "keytab": Base64("The file with the service's key, in base64.", required=True, secret=True),
-    "service_account": Text("Whose key it is, such as HTTP/vault.example.com@EXAMPLE.COM.", required=True),
-    "add_group_aliases": Boolean("Whether groups of the directory are external groups here.", default=False),
-    "remove_instance_name": Boolean("Whether ada/admin is ada.", default=False),
+    "keytab": Base64("Base64-encoded keytab with the service's key.", required=True, secret=True),
+    "service_account": Text(
+        "Service principal in the keytab, such as HTTP/vault.example.com@EXAMPLE.COM.", required=True
+    ),
+    "add_group_aliases": Boolean("Use the user's LDAP groups as aliases of external identity groups.", default=False),
+    "remove_instance_name": Boolean(
+        "Remove the instance from principal names, so that ada/admin logs in as ada.", default=False
+    ),
     **TOKEN_FIELDS,
 }
 _LOGIN: Mapping[str, Field] = {
     "authorization": Text(
-        "Negotiate, and the token in base64; HTTP has it as its header Authorization.", bytes_max=64 * 1024, secret=True
+        '"Negotiate " followed by the base64-encoded SPNEGO token. HTTP clients send it as the Authorization header.',
+        bytes_max=64 * 1024,
+        secret=True,
     )
 }
 
 
 class Config(Redacted, frozen=True, kw_only=True):
-    """See _CONFIG. realm: of the service. params: of everybody's tokens."""
+    """The mount's configuration. realm: the service's realm. params: the token parameters of all users."""
 
     format: int = 1
     keytab: bytes
@@ -80,16 +86,16 @@ class Config(Redacted, frozen=True, kw_only=True):
 
 
 class Groups(msgspec.Struct, frozen=True, kw_only=True):
-    """Where groups are known."""
+    """The LDAP server for group lookups."""
 
     format: int = 1
     directory: Directory
 
 
 class KerberosMethod:
-    """See the module."""
+    """The `kerberos` auth method."""
 
-    help = "Logins with Kerberos tickets."
+    help = "Authenticate with a Kerberos ticket."
 
     kind = "auth"
 
@@ -98,26 +104,25 @@ class KerberosMethod:
     type = "kerberos"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
             _GROUPS.spec(),
-            *Entries("groups", POLICIES, "What groups of the directory may do.").paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Logs in who has a ticket."),
+            *Entries("groups", POLICIES, "Assign policies to LDAP groups.").paths(),
+            login_path(_REFUSED, _login, _LOGIN, "Log in with a Kerberos ticket."),
         )
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """See RenewsHolders: by the groups that the directory names now, as far as it can be asked."""
+        """Re-evaluate a login for token renewal, with the user's current LDAP groups if the server can be searched."""
         config, name, known = await _SETTINGS.find(view), metadata.get("user", ""), await _GROUPS.find(view)
-        if config is None or metadata.get("realm") != config.realm:  # who has the name there is another
+        if config is None or metadata.get("realm") != config.realm:  # the same name in another realm is another user
             return None
         groups = await groups_now(ctx, view, name, None if known is None else known.directory, metadata)
         return None if groups is None else await _login_of(view, config, name, groups)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """See Periodic: forget tickets that have ended."""
+        """Remove expired entries from the replay cache."""
         names = await view.list("used", limit=_PAGE)
         ended = [name for name in names if int(name.partition("-")[0]) < context.now.timestamp()]
         for name in ended:
@@ -137,16 +142,16 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     except ValueError:
         token = b""
     if scheme.lower() != "negotiate" or not token:
-        raise Refused("there is no ticket in the request")
+        raise Refused("the request contains no Kerberos ticket")
     said = await ctx.compute(judged, token, config.keytab, config.service_account)
     if said.problem:
-        raise Refused(f"the ticket does not count: {said.problem}")
+        raise Refused(f"the ticket is invalid: {said.problem}")
     name, _, realm = said.who.rpartition("@")
     if realm != config.realm:
-        raise Refused("the ticket is of somebody in another realm")
+        raise Refused("the client principal belongs to another realm")
     name = (name.partition("/")[0] if config.remove_instance_name else name).lower()
     if not is_plain(name) or "/" in name:
-        raise Refused("the principal is no plain name: see remove_instance_name")
+        raise Refused("the principal has an instance or is not normalized: see remove_instance_name")
     await _use_up(ctx, view, said.known_by)
     person = await _found(ctx, view, name)
     check_active(ctx, person)
@@ -158,22 +163,22 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 async def _use_up(ctx: HandlerContext, view: StorageView, known_by: str) -> None:
-    """Raise Refused for a ticket that was shown before, on whichever node."""
-    ends = (int(ctx.now.timestamp()) // USED_S + 2) * USED_S  # so it is remembered for one to two times USED_S
+    """Add a ticket to the cluster-wide replay cache. Raises Refused for a replay."""
+    ends = (int(ctx.now.timestamp()) // USED_S + 2) * USED_S  # entries last between one and two times USED_S
     for at in (ends, ends - USED_S):
         if await view.get(f"used/{at}-{known_by}") is not None:
-            raise Refused("the ticket was shown before: each counts once")
+            raise Refused("the ticket is a replay: each can be used once")
     view.put(f"used/{ends}-{known_by}", b"")
 
 
 async def _found(ctx: HandlerContext, view: StorageView, name: str) -> Person:
-    """What the directory knows of somebody; nothing without one."""
+    """Look up a user in LDAP. Without an LDAP configuration the user has no groups."""
     known = await _GROUPS.find(view)
     if known is None:
         return Person(name, ())
     found: Person | None = await ctx.compute(look_up, known.directory, name)
     if found is None:
-        raise Refused("the directory in config/ldap knows nobody of this name")
+        raise Refused("the LDAP server in config/ldap has no user with this name")
     return found
 
 
@@ -185,8 +190,9 @@ async def _login_of(view: StorageView, config: Config, name: str, groups: tuple[
 
 
 class Judged(msgspec.Struct, frozen=True):
-    """who: the principal that a token comes from. known_by: what is the same when its ticket is shown again. problem:
-    why there is none."""
+    """The result of verifying a token. who: the client principal. known_by: the key in the replay cache. problem: why
+    verification failed.
+    """
 
     who: str = ""
     known_by: str = ""
@@ -194,25 +200,30 @@ class Judged(msgspec.Struct, frozen=True):
 
 
 def judged(token: bytes, keytab: bytes, service: str) -> Judged:
-    """What a token says. Blocks. Raises Unavailable."""
+    """Verify a SPNEGO token in a subprocess. Blocks. Raises Unavailable."""
     asked = json.dumps({"token": token.hex(), "keytab": keytab.hex(), "service": service})
     command = [sys.executable, "-I", "-S", gssapi.__file__]
     try:
         with _AT_ONCE:
             ended = subprocess.run(  # noqa: S603  (our own program)
-                command, input=asked, env={"KRB5_CONFIG": "/dev/null"},  # it asks nobody
-                capture_output=True, text=True, timeout=TIMEOUT_S, check=True,
-            )  # fmt: skip
+                command,
+                input=asked,
+                env={"KRB5_CONFIG": "/dev/null"},  # no KDC is contacted
+                capture_output=True,
+                text=True,
+                timeout=TIMEOUT_S,
+                check=True,
+            )
         said = msgspec.json.decode(ended.stdout, type=Judged)
     except (OSError, ValueError, subprocess.SubprocessError) as error:
-        raise Unavailable(f"the ticket could not be judged: {type(error).__name__}") from None
+        raise Unavailable(f"the ticket verification process failed: {type(error).__name__}") from None
     if gssapi.LIBRARY in said.problem:
         raise Unavailable(said.problem)
     return said
 
 
 def principals_in(keytab: bytes) -> Sequence[str]:
-    """Whose keys a keytab holds (MIT's format 2). Raises InvalidArgument."""
+    """List the principals in a keytab (MIT format 2). Raises InvalidArgument."""
     found, at = [], 2
     try:
         if keytab[:2] != b"\x05\x02":
@@ -228,7 +239,7 @@ def principals_in(keytab: bytes) -> Sequence[str]:
                     left = left[2 + length :]
                 found.append(f"{'/'.join(texts[1:])}@{texts[0]}")
     except ValueError:
-        raise InvalidArgument("keytab is no keytab: give the file in base64", field="keytab") from None
+        raise InvalidArgument("keytab is not a valid keytab: send the file in base64", field="keytab") from None
     return found
 
 
@@ -236,13 +247,16 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
     account = ctx.data["service_account"]
     held = [one for one in principals_in(ctx.data["keytab"]) if account in (one, one.rpartition("@")[0])]
     if not held:
-        raise InvalidArgument("keytab holds no key of service_account", field="service_account")
+        raise InvalidArgument("keytab contains no key for service_account", field="service_account")
     params = (TokenParams() if before is None else before.params).changed(ctx.data)
     return Config(
-        keytab=ctx.data["keytab"], service_account=held[0], realm=held[0].rpartition("@")[2], params=params,
+        keytab=ctx.data["keytab"],
+        service_account=held[0],
+        realm=held[0].rpartition("@")[2],
+        params=params,
         add_group_aliases=bool(ctx.data["add_group_aliases"]),
         remove_instance_name=bool(ctx.data["remove_instance_name"]),
-    )  # fmt: skip
+    )
 
 
 def _shown(config: Config) -> dict[str, Any]:
@@ -254,9 +268,13 @@ async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | No
     return Groups(directory=directory_of(ctx.data, None if before is None else before.directory))
 
 
-_SETTINGS = Settings(Config, _CONFIG, _made, _shown, help="The service's key, and what tokens are like.")
+_SETTINGS = Settings(Config, _CONFIG, _made, _shown, help="Configure the service's keytab and the token parameters.")
 _GROUPS = Settings(
-    Groups, DIRECTORY, _directory, lambda groups: directory_shown(groups.directory),
-    help="A directory that knows the groups of people.", path="config/ldap",
+    Groups,
+    DIRECTORY,
+    _directory,
+    lambda groups: directory_shown(groups.directory),
+    help="Configure the LDAP server for group lookups.",
+    path="config/ldap",
     stays=lambda groups: directory_stays(groups.directory),
-)  # fmt: skip
+)

@@ -1,8 +1,8 @@
-"""`kubernetes`: a pod logs in with the token of its service account, which the cluster's API server is asked about
-(TokenReview). Names and meanings are Vault's.
+"""The `kubernetes` auth method: a pod logs in with its service account token, which the API server verifies
+(TokenReview). The API is Vault's.
 
-config         the API server, and how to ask it
-roles/<name>   which service accounts, and what their tokens are like
+config         the API server and the credentials for it
+roles/<name>   the accepted service accounts and the token parameters
 """
 
 from __future__ import annotations
@@ -30,40 +30,52 @@ from holdfast.core.plugin import (
 )
 from holdfast.proto.errors import InvalidArgument
 
-_REFUSED = "the token is not one of a service account that this role takes, or it has ended"
+_REFUSED = "the service account token is invalid or expired, or the role does not accept it"
 
 _REVIEW = "/apis/authentication.k8s.io/v1/tokenreviews"
 _WHO = "the Kubernetes API server"
 _ACCOUNT = "system:serviceaccount:"
 _ISSUER = "kubernetes/serviceaccount"
-"""Of tokens that a cluster makes without saying otherwise."""
+"""The default issuer of service account tokens."""
 _TOKEN_BYTES_MAX = 64 * 1024
 _BY_UID, _BY_NAME = "serviceaccount_uid", "serviceaccount_name"
 
 _CONFIG: Mapping[str, Field] = {
-    "kubernetes_host": Text("The API server's URL, such as https://10.0.0.1:6443.", required=True),
-    "kubernetes_ca_cert": Text("Whom to trust in asking it, in PEM.", bytes_max=_TOKEN_BYTES_MAX),
-    "token_reviewer_jwt": Text(
-        "A token that may review others; else each is reviewed with itself.", bytes_max=_TOKEN_BYTES_MAX, secret=True
+    "kubernetes_host": Text("URL of the Kubernetes API server, such as https://10.0.0.1:6443.", required=True),
+    "kubernetes_ca_cert": Text(
+        "PEM-encoded CA certificates that verify the Kubernetes API server.", bytes_max=_TOKEN_BYTES_MAX
     ),
-    "disable_local_ca_jwt": Boolean("Taken for the sake of scripts: nothing of the node's own pod is ever used."),
-    "disable_iss_validation": Boolean("Whether the API server alone judges the token's iss.", default=True),
-    "issuer": Text("What iss must be where it is judged here, too.", default=""),
+    "token_reviewer_jwt": Text(
+        "Service account token for calling the TokenReview API. If empty, the client's own token is used.",
+        bytes_max=_TOKEN_BYTES_MAX,
+        secret=True,
+    ),
+    "disable_local_ca_jwt": Boolean(
+        "Accepted for compatibility with Vault and ignored: the CA and token of the node's own pod are never used."
+    ),
+    "disable_iss_validation": Boolean("Leave validation of the iss claim to the API server.", default=True),
+    "issuer": Text("Required iss claim, if disable_iss_validation is false.", default=""),
 }
 _ROLE: Mapping[str, Field] = {
-    "bound_service_account_names": Texts("The service accounts; * for any.", default=None),
-    "bound_service_account_namespaces": Texts("Their namespaces; * for any.", default=None),
-    "audience": Text("What the token must be for.", default=None),
-    "alias_name_source": Text("Whose identity it is.", choices=(_BY_UID, _BY_NAME), default=None),
+    "bound_service_account_names": Texts("Service account names that can log in, or * for all.", default=None),
+    "bound_service_account_namespaces": Texts(
+        "Namespaces whose service accounts can log in, or * for all.", default=None
+    ),
+    "audience": Text("Audience that the service account token must have.", default=None),
+    "alias_name_source": Text(
+        "Source of the entity alias: the service account's UID, or its namespace and name.",
+        choices=(_BY_UID, _BY_NAME),
+        default=None,
+    ),
 }
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("The role.", required=True),
-    "jwt": Text("The token of the service account.", bytes_max=_TOKEN_BYTES_MAX, required=True, secret=True),
+    "role": Text("Name of the role to log in with.", required=True),
+    "jwt": Text("Service account token (JWT).", bytes_max=_TOKEN_BYTES_MAX, required=True, secret=True),
 }
 
 
 class Config(Redacted, frozen=True, kw_only=True):
-    """See _CONFIG."""
+    """The mount's configuration. `_CONFIG` describes the fields."""
 
     format: int = 1
     kubernetes_host: str
@@ -75,7 +87,7 @@ class Config(Redacted, frozen=True, kw_only=True):
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """See _ROLE."""
+    """A role. `_ROLE` describes the fields."""
 
     bound_service_account_names: tuple[str, ...] = ()
     bound_service_account_namespaces: tuple[str, ...] = ()
@@ -84,24 +96,23 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 class KubernetesMethod:
-    """See the module."""
+    """The `kubernetes` auth method."""
 
-    help = "Logins of pods by their service accounts."
+    help = "Authenticate pods with Kubernetes service account tokens."
 
     kind = "auth"
 
     type = "kubernetes"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
             *_ROLES.paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Logs a pod in."),
+            login_path(_REFUSED, _login, _LOGIN, "Log in with a service account token."),
         )
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """See RenewsLogins: by the service account of the login, and the role as it is now."""
+        """Re-evaluate a login for token renewal: check its service account against the current role."""
         return await _ROLES.login_now(metadata, view, _check)
 
 
@@ -110,9 +121,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     role = await _ROLES.admitting(ctx, view, name)
     token = ctx.data["jwt"].strip()
     if not token.isascii() or not token.isprintable():
-        raise Refused("it is no token that can be read")
+        raise Refused("the JWT is malformed")
     if not config.disable_iss_validation and _issuer(token) != (config.issuer or _ISSUER):
-        raise Refused("iss is not the issuer that the configuration names")
+        raise Refused("the iss claim does not match the configured issuer")
     found = await ctx.compute(
         reviewed,
         config.kubernetes_host,
@@ -122,45 +133,49 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         role.audience,
     )
     if found is None:
-        raise Refused("the API server does not take the token, or not for the role's audience")
+        raise Refused("the API server rejected the token, or the token lacks the role's audience")
     namespace, account, uid = found
     metadata = {
-        "role": name, "service_account_name": account, "service_account_namespace": namespace,
+        "role": name,
+        "service_account_name": account,
+        "service_account_namespace": namespace,
         "service_account_uid": uid,
-    }  # fmt: skip
+    }
     _check(role, metadata)
     alias = uid if role.alias_name_source == _BY_UID else f"{namespace}/{account}"
     return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata)
 
 
 def _issuer(token: str) -> Any:
-    """What a token says of who made it. Whether that is so, the API server judges."""
+    """Return the unverified iss claim. The API server verifies the signature."""
     try:
         return jwt.decode(token, options={"verify_signature": False}).get("iss")
     except jwt.PyJWTError:
-        raise Refused("it is no token that can be read") from None
+        raise Refused("the JWT is malformed") from None
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
-    """Raise Refused unless a role takes a service account."""
+    """Raise Refused unless the role accepts the service account."""
     for name in ("service_account_name", "service_account_namespace"):
         if not {metadata[name], "*"} & set(getattr(role, f"bound_{name}s")):
-            raise Refused(f"bound_{name}s leaves the service account out")
+            raise Refused(f"the service account does not match bound_{name}s")
 
 
 def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -> tuple[str, str, str] | None:
-    """Namespace, name and uid of the service account that a token belongs to; None when the API server does not take it
-    for one, or not for this audience. Blocks. Raises Unavailable."""
+    """Review a token and return its service account's namespace, name and UID. Blocks. Raises Unavailable.
+
+    Returns None if the token is invalid, is not a service account's, or lacks the audience.
+    """
     spec: dict[str, Any] = {"token": token}
     if audience:
         spec["audiences"] = [audience]
     body = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec})
     shown = (("Authorization", f"Bearer {reviewer}"),)
-    refusals = (401,) if reviewer == token else ()  # a token that reviews itself and does not count
+    refusals = (401,) if reviewer == token else ()  # an invalid token cannot review itself
     status = ask(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, shown, refusals).get("status")
     if not isinstance(status, dict) or status.get("authenticated") is not True:
         return None
-    if audience and audience not in (status.get("audiences") or ()):  # a server that knows nothing of them names none
+    if audience and audience not in (status.get("audiences") or ()):  # a server without audience support returns none
         return None
     user = status.get("user") or {}
     namespace, _, account = str(user.get("username", "")).removeprefix(_ACCOUNT).partition(":")
@@ -184,14 +199,17 @@ def _shown(config: Config) -> dict[str, Any]:
 def _check_role(role: Role) -> Sequence[str]:
     for name in ("bound_service_account_names", "bound_service_account_namespaces"):
         if not getattr(role, name):
-            raise InvalidArgument(f"{name} is missing: name some, or * for any", field=name)
+            raise InvalidArgument(f"{name} is missing: list the names, or use * for all", field=name)
     if "*" in role.bound_service_account_names and "*" in role.bound_service_account_namespaces:
         raise InvalidArgument(
-            "the role would take every pod: name accounts or namespaces", field="bound_service_account_names"
+            "the role would accept every pod: restrict the service account names or the namespaces",
+            field="bound_service_account_names",
         )
-    return () if role.audience else ("without audience, a token that was made for others is taken, too",)
+    return (
+        () if role.audience else ("without audience, the role also accepts tokens that were issued for other services",)
+    )
 
 
 _ROLES = Roles(Role, _ROLE, _check_role)
 
-_SETTINGS = Settings(Config, _CONFIG, _made, _shown, help="Where the API server is.")
+_SETTINGS = Settings(Config, _CONFIG, _made, _shown, help="Configure access to the Kubernetes API server.")

@@ -1,11 +1,11 @@
-"""`ldap`: people log in with the name and password that a directory knows (RFC 4511). Names and meanings are Vault's.
+"""The `ldap` auth method: users log in with their LDAP username and password (RFC 4511). The API is Vault's.
 
-config            where the directory is, and how people and groups are found in it (`Config`)
-users/<name>      policies and groups of somebody, beside what the directory says
-groups/<name>     policies of a group
-seen/<name>       the groups that somebody was in at the last login, which renewals go by
+config            the LDAP server, and how to search it for users and groups (`Config`)
+users/<name>      a user's additional policies and groups
+groups/<name>     a group's policies
+seen/<name>       a user's groups at the last login, used for token renewal
 
-The password goes to the directory and is kept nowhere. Who is not known is refused as who has a wrong password.
+The password is sent to the LDAP server and never stored. An unknown user gets the same error as a wrong password.
 The entity alias and the lockout use the entry's canonical name, whichever of its names the user typed.
 """
 
@@ -45,17 +45,17 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 
-_REFUSED = "the user name or the password is wrong, or may not be used from here"
+_REFUSED = "invalid username or password, or login is not allowed from this address"
 
 _USER_ENTRY = "ldap_user_entry"
 """A key of `Login.known`: the name of another entry in `users/` that applies to the token."""
 
 _CONFIG: Mapping[str, Field] = {**DIRECTORY, **TOKEN_FIELDS}
-_LOGIN = {"password": Text("The password.", bytes_max=1024, required=True, secret=True)}
+_LOGIN = {"password": Text("The user's password.", bytes_max=1024, required=True, secret=True)}
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """directory: see `ldap_search.Directory`. params: of everybody's tokens."""
+    """The mount's configuration. params: the token parameters of all users."""
 
     format: int = 1
     directory: Directory
@@ -63,33 +63,34 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LdapMethod:
-    """See the module."""
+    """The `ldap` auth method."""
 
-    help = "Logins by name and password of a directory (LDAP)."
+    help = "Authenticate with an LDAP username and password."
 
     kind = "auth"
 
     type = "ldap"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
-            *Entries("users", WITH_GROUPS, "Policies and groups beside what the directory says.").paths(),
-            *Entries("groups", POLICIES, "What groups of the directory may do.").paths(),
+            *Entries(
+                "users", WITH_GROUPS, "Assign policies and groups to a user, in addition to the user's LDAP groups."
+            ).paths(),
+            *Entries("groups", POLICIES, "Assign policies to LDAP groups.").paths(),
             PathSpec(
                 "login/{name}",
                 {
                     Operation.UPDATE: OperationSpec(
                         logs_in(_REFUSED, _login),
-                        "Log in.",
+                        "Log in and receive a token.",
                         _LOGIN,
                         alias=named,
                         canonical_alias=_canonical_alias,
                         asks_outside=True,
                     )
                 },
-                "Logs somebody in.",
+                "Log in with an LDAP username and password.",
                 captures=NAME,
                 unauthenticated=True,
             ),
@@ -98,14 +99,14 @@ class LdapMethod:
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """See RenewsHolders: by the groups that the directory names now, as far as it can be asked."""
+        """Re-evaluate a login for token renewal, with the user's current LDAP groups if the server can be searched."""
         name, config = metadata.get("username", ""), await _SETTINGS.find(view)
         groups = await groups_now(ctx, view, name, None if config is None else config.directory, metadata)
         return None if config is None or groups is None else await _login_of(view, config, name, groups, metadata)
 
 
 async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
-    """See OperationSpec.canonical_alias. The directory is not asked about a login that is rejected without it."""
+    """Resolve the canonical name for the lockout. A login that is rejected anyway does not reach the LDAP server."""
     name, config = named(ctx), await _SETTINGS.find(view)
     if config is None or not config.directory.searches or not is_plain(name):
         return ""
@@ -117,19 +118,21 @@ async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, config = named(ctx), await _SETTINGS.load(view)
     if not is_plain(name):
-        raise Refused("the name is written in a way that only the directory takes for it")
+        raise Refused(
+            "the username is not normalized: it has extra spaces, compatibility characters or control characters"
+        )
     check_network(ctx, config.params)
-    found: Person | None = await ctx.compute(recognise, config.directory, name, ctx.data["password"])
-    if found is None:
-        raise Refused("the directory knows nobody by this name and password")
-    if found.problem:
-        raise Refused(found.problem)
-    check_active(ctx, found)
-    alias, known = found.alias.lower() or name, account_facts(found)
-    if alias in found.names:
+    person: Person | None = await ctx.compute(recognise, config.directory, name, ctx.data["password"])
+    if person is None:
+        raise Refused("the LDAP server rejected the username or password")
+    if person.problem:
+        raise Refused(person.problem)
+    check_active(ctx, person)
+    alias, known = person.alias.lower() or name, account_facts(person)
+    if alias in person.names:
         known[_USER_ENTRY] = alias
-    others = tuple(one for one in dict.fromkeys((found.alias, *found.names)) if one and one != alias)
-    login = await _login_of(view, config, name, await noted(view, name, found), known)
+    others = tuple(one for one in dict.fromkeys((person.alias, *person.names)) if one and one != alias)
+    login = await _login_of(view, config, name, await noted(view, name, person), known)
     return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=known)
 
 
@@ -155,6 +158,10 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _shown, help="Where the directory is, and how people and groups are found in it.",
+    Config,
+    _CONFIG,
+    _made,
+    _shown,
+    help="Configure the LDAP server and the searches for users and groups.",
     stays=lambda config: directory_stays(config.directory),
-)  # fmt: skip
+)

@@ -1,11 +1,10 @@
-"""`radius`: people log in with the name and password that a RADIUS server knows (RFC 2865, PAP). Names and meanings are
-Vault's.
+"""The `radius` auth method: a RADIUS server verifies the username and password (RFC 2865, PAP). The API is Vault's.
 
-config         where the server is, and what is shared with it
-users/<name>   what somebody may do
+config         the server and the shared secret
+users/<name>   a user's policies
 
-The password goes to the server and is kept nowhere. The server must sign its answers with a Message-Authenticator
-(RFC 3579): without one, whoever is in between can turn a refusal into a login (CVE-2024-3596).
+The password is sent to the server and never stored. The server must sign its responses with a Message-Authenticator
+(RFC 3579): otherwise a man-in-the-middle can turn a rejection into a login (CVE-2024-3596).
 """
 
 from __future__ import annotations
@@ -38,34 +37,32 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 ATTEMPTS = 2
-"""How often a request is sent: datagrams get lost."""
+"""How many times a request is sent, because UDP datagrams can be lost."""
 
-_REFUSED = "the user name or the password is wrong, or may not be used from here"
+_REFUSED = "invalid username or password, or login is not allowed from this address"
 
 _SERVER: Mapping[str, Field] = {
-    "host": Text("The server.", required=True, bytes_max=253),
-    "port": Integer("Its port.", default=1812, minimum=1, maximum=65535),
-    "secret": Text("What is shared with it; stays while host does.", secret=True),
-    "read_timeout": Duration("How long to wait for an answer; 10 s at most.", default=5, maximum=10),
-    "nas_identifier": Text("What this is called there.", bytes_max=253),
-    "require_message_authenticator": Boolean(
-        "Whether answers must be signed with one, as RFC 3579 has it.", default=True
-    ),
-    "nas_port": Integer("The port that logins are said to come from.", default=10, maximum=2**32 - 1),
+    "host": Text("Host name or IP address of the RADIUS server.", required=True, bytes_max=253),
+    "port": Integer("UDP port of the RADIUS server.", default=1812, minimum=1, maximum=65535),
+    "secret": Text("RADIUS shared secret. An update may omit it unless host changes.", secret=True),
+    "read_timeout": Duration("Timeout for the server's response, at most 10 seconds.", default=5, maximum=10),
+    "nas_identifier": Text("NAS-Identifier attribute to send with each request.", bytes_max=253),
+    "require_message_authenticator": Boolean("Require a Message-Authenticator (RFC 3579) in responses.", default=True),
+    "nas_port": Integer("NAS-Port attribute to send with each request.", default=10, maximum=2**32 - 1),
 }
 _CONFIG: Mapping[str, Field] = {
     **_SERVER,
-    "unregistered_user_policies": Policies("What those may do that have no entry in users."),
+    "unregistered_user_policies": Policies("Policies for users who have no entry in users/."),
     **TOKEN_FIELDS,
 }
 _LOGIN: Mapping[str, Field] = {
-    "username": Text("The name, where the path names nobody."),
-    "password": Text("The password.", bytes_max=128, required=True, secret=True),
+    "username": Text("Username, if the path does not include it."),
+    "password": Text("The user's password.", bytes_max=128, required=True, secret=True),
 }
 
 
 class Server(Redacted, frozen=True, kw_only=True):
-    """See _SERVER."""
+    """The RADIUS server. `_SERVER` describes the fields."""
 
     host: str
     port: int = 1812
@@ -77,7 +74,7 @@ class Server(Redacted, frozen=True, kw_only=True):
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """params: of everybody's tokens."""
+    """The mount's configuration. params: the token parameters of all users."""
 
     format: int = 1
     server: Server
@@ -86,32 +83,35 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RadiusMethod:
-    """See the module."""
+    """The `radius` auth method."""
 
-    help = "Logins by name and password of a RADIUS server."
+    help = "Authenticate with a username and password that a RADIUS server verifies."
 
     kind = "auth"
 
     type = "radius"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
-        login = OperationSpec(logs_in(_REFUSED, _login), "Log in.", _LOGIN, alias=_name, asks_outside=True)
+        login = OperationSpec(
+            logs_in(_REFUSED, _login), "Log in and receive a token.", _LOGIN, alias=_name, asks_outside=True
+        )
         return (
             _SETTINGS.spec(),
-            *Entries("users", POLICIES, "What people may do.").paths(),
-            PathSpec("login", {Operation.UPDATE: login}, "Logs somebody in.", unauthenticated=True),
+            *Entries("users", POLICIES, "Assign policies to a RADIUS user.").paths(),
+            PathSpec(
+                "login", {Operation.UPDATE: login}, "Log in with a RADIUS username and password.", unauthenticated=True
+            ),
             PathSpec(
                 "login/{name}",
                 {Operation.UPDATE: login},
-                "Logs somebody in.",
+                "Log in with a RADIUS username and password.",
                 captures=NAME,
                 unauthenticated=True,
             ),
         )
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """See RenewsLogins: with the policies of now. The server is not asked, since nobody has the password."""
+        """Re-evaluate a login for token renewal. The server is not contacted, because the password is not stored."""
         config, name = await _SETTINGS.find(view), metadata.get("username", "")
         return None if config is None or not name else await _login_of(view, config, name)
 
@@ -125,11 +125,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if not name:
         raise InvalidArgument("username is missing", field="username")
     if not is_plain(name) or "/" in name:
-        raise Refused("the name is written in a way that only the server takes for it")
+        raise Refused("the username is not normalized, or contains a slash")
     check_network(ctx, config.params)
     alias = await ctx.compute(accepted, config.server, name, ctx.data["password"])
     if not alias:
-        raise Refused("the RADIUS server does not accept this name and password")
+        raise Refused("the RADIUS server rejected the username or password")
     login = await _login_of(view, config, name)
     return msgspec.structs.replace(login, alias=alias, other_aliases=() if alias == name else (name,))
 
@@ -150,25 +150,30 @@ def accepted(server: Server, name: str, password: str) -> str:
         from pyrad.dictionary import Dictionary
     except ImportError:
         raise Unavailable(
-            "logins by RADIUS need a library: pip install 'holdfast-secrets[radius]' on every node"
+            "RADIUS logins need an optional library: pip install 'holdfast-secrets[radius]' on every node"
         ) from None
     client = Client(
-        server.host, authport=server.port, secret=server.secret.encode(), dict=Dictionary(io.StringIO(_ATTRIBUTES)),
-        retries=ATTEMPTS, timeout=server.read_timeout / ATTEMPTS, enforce_ma=server.require_message_authenticator,
-    )  # fmt: skip
-    asked = client.CreateAuthPacket(code=packet.AccessRequest, User_Name=name, NAS_Port=server.nas_port)
-    asked["User-Password"] = asked.PwCrypt(password)
+        server.host,
+        authport=server.port,
+        secret=server.secret.encode(),
+        dict=Dictionary(io.StringIO(_ATTRIBUTES)),
+        retries=ATTEMPTS,
+        timeout=server.read_timeout / ATTEMPTS,
+        enforce_ma=server.require_message_authenticator,
+    )
+    request = client.CreateAuthPacket(code=packet.AccessRequest, User_Name=name, NAS_Port=server.nas_port)
+    request["User-Password"] = request.PwCrypt(password)
     if server.nas_identifier:
-        asked["NAS-Identifier"] = server.nas_identifier
+        request["NAS-Identifier"] = server.nas_identifier
     try:
-        response = client.SendPacket(asked)
+        response = client.SendPacket(request)
     except Timeout:
         raise Unavailable(
-            "the RADIUS server gives no answer that counts: see host, port and secret, and that it signs its answers"
-            " (Message-Authenticator)"
+            "the RADIUS server sent no valid response: check host, port and secret, and that it signs its"
+            " responses (Message-Authenticator)"
         ) from None
     except OSError as error:
-        raise Unavailable(f"the RADIUS server cannot be asked: {type(error).__name__}") from None
+        raise Unavailable(f"the RADIUS server cannot be reached: {type(error).__name__}") from None
     finally:
         client._CloseSocket()  # noqa: SLF001  (there is no other way)
     if response.code != packet.AccessAccept:
@@ -193,9 +198,9 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
     if not given["secret"]:
         if before is None or before.server.host != given["host"]:
             raise InvalidArgument("secret is missing: send it whenever host changes", field="secret")
-        given["secret"] = before.server.secret  # who changes something else need not know it
+        given["secret"] = before.server.secret  # an update of other parameters does not need the secret
     if "root" in ctx.data["unregistered_user_policies"]:
-        raise InvalidArgument("an auth method gives no token the policy root", field="unregistered_user_policies")
+        raise InvalidArgument("an auth method cannot grant the root policy", field="unregistered_user_policies")
     params = (TokenParams() if before is None else before.params).changed(ctx.data)
     return Config(server=Server(**given), unregistered=ctx.data["unregistered_user_policies"], params=params)
 
@@ -210,5 +215,5 @@ def _shown(config: Config) -> dict[str, Any]:
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _shown, help="Where the server is, and what is shared with it.", stays=_stays
+    Config, _CONFIG, _made, _shown, help="Configure the RADIUS server and the shared secret.", stays=_stays
 )

@@ -1,11 +1,10 @@
-"""`userpass`: users with passwords. The meanings are Vault's.
+"""The `userpass` auth method: users log in with a stored password. The API is Vault's.
 
-users/<name>   password hash, token parameters
+users/<name>   the password hash and the token parameters
 
-A user may be made without a password, and cannot log in until one is set: the stored hash is `passwords.UNKNOWN`.
-
-Who is not known is refused after the same work and with the same error as a wrong password. (A user whose hash was made
-with older parameters takes as long as those; logging in once makes the hash anew.)
+A user who is created without a password has the hash `passwords.UNKNOWN` and cannot log in until a password is set.
+An unknown user is rejected after the same work and with the same error as a wrong password. A hash with older
+parameters takes a different time, until the user's next login rehashes the password.
 """
 
 from __future__ import annotations
@@ -37,30 +36,32 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 PASSWORD_BYTES_MAX = 1024
-"""How long a password may be, in bytes of UTF-8."""
+"""The length limit of a password, in bytes of UTF-8."""
 
 PASSWORD_CHARS_ADVISED = 8
-"""A shorter one is taken, as Vault takes it, with a warning (NIST SP 800-63B asks for at least 8)."""
+"""A shorter password is accepted, as in Vault, but with a warning. NIST SP 800-63B requires at least 8 characters."""
 
 NAME_BYTES_MAX = 256
 
 _FORMAT = 1
 
-_REFUSED = "the user name or the password is wrong, or may not be used from here"
+_REFUSED = "invalid username or password, or login is not allowed from this address"
 
-_NO_PASSWORD = "the user has no password and cannot log in: set one, by writing `password` to the user's path"  # noqa: S105  (a sentence)
+_NO_PASSWORD = "the user has no password and cannot log in: write `password` to the user's path"  # noqa: S105  (a sentence)
 
-_PASSWORD = Text("The password.", bytes_max=PASSWORD_BYTES_MAX, secret=True)
+_PASSWORD = Text("The user's password.", bytes_max=PASSWORD_BYTES_MAX, secret=True)
 
-_GIVEN = Text("The password.", required=True, bytes_max=PASSWORD_BYTES_MAX, secret=True)
+_GIVEN = Text("The user's password.", required=True, bytes_max=PASSWORD_BYTES_MAX, secret=True)
 
 _USER_FIELDS: Mapping[str, Field] = {
     "password": _PASSWORD,
     **TOKEN_FIELDS,
-    "policies": Policies("The token's policies.", default=None, deprecated="token_policies"),
-    "ttl": Duration("How long the token lives at first.", deprecated="token_ttl"),
-    "max_ttl": Duration("How long it may be renewed.", deprecated="token_max_ttl"),
-    "bound_cidrs": Networks("From where one may log in.", default=None, deprecated="token_bound_cidrs"),
+    "policies": Policies("Policies to attach to the user's tokens.", default=None, deprecated="token_policies"),
+    "ttl": Duration("Initial TTL of the user's tokens.", deprecated="token_ttl"),
+    "max_ttl": Duration("Maximum TTL of the user's tokens, including renewals.", deprecated="token_max_ttl"),
+    "bound_cidrs": Networks(
+        "CIDR blocks from which the user can log in.", default=None, deprecated="token_bound_cidrs"
+    ),
 }
 
 _OLDER = {
@@ -78,30 +79,29 @@ class _User(Redacted, frozen=True, kw_only=True):
 
 
 class UserpassMethod:
-    """See the module."""
+    """The `userpass` auth method."""
 
-    help = "Logins by user name and password."
+    help = "Authenticate with a username and password."
 
     kind = "auth"
 
     type = "userpass"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         policies = {name: _USER_FIELDS[name] for name in ("policies", "token_policies")}
         return (
             *_USERS.paths(),
             PathSpec(
                 "users/{username}/password",
                 {Operation.UPDATE: OperationSpec(_change_password, "Change a user's password.", {"password": _GIVEN})},
-                "A user's password.",
+                "Manage a user's password.",
                 captures=_USERS.captures,
                 caseless=True,
             ),
             PathSpec(
                 "users/{username}/policies",
                 {Operation.UPDATE: OperationSpec(_change_policies, "Change a user's policies.", policies)},
-                "A user's policies.",
+                "Manage a user's policies.",
                 captures=_USERS.captures,
                 caseless=True,
             ),
@@ -109,17 +109,17 @@ class UserpassMethod:
                 "login/{username}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        logs_in(_REFUSED, _login), "Log in.", {"password": _GIVEN}, alias=_name
+                        logs_in(_REFUSED, _login), "Log in and receive a token.", {"password": _GIVEN}, alias=_name
                     )
                 },
-                "Logs a user in.",
+                "Log in with a username and password.",
                 captures=_USERS.captures,
                 unauthenticated=True,
             ),
         )
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """See RenewsLogins."""
+        """Re-evaluate a login for token renewal, with the user's current parameters."""
         name = metadata.get("username", "")
         user = await _USERS.load(view, name) if name else None
         return None if user is None else _login_of(user, name)
@@ -131,7 +131,6 @@ def _login_of(user: _User, name: str) -> Login:
 
 class _Users(Records[_User]):
     async def made(self, ctx: HandlerContext, view: StorageView, before: _User | None) -> Made[_User]:  # noqa: ARG002
-        """See Records."""
         stored = passwords.UNKNOWN if before is None else before.password
         if ctx.data["password"]:
             stored = await _hashed(ctx)
@@ -140,14 +139,12 @@ class _Users(Records[_User]):
         return _User(password=stored, params=params), warnings
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: _User) -> dict[str, Any]:  # noqa: ARG002
-        """See Records."""
         return record.params.shown()
 
     async def load(self, view: StorageView, name: str) -> _User | None:
-        """See Records."""
         user = await super().load(view, name)
         if user is not None and not user.password.well_formed():
-            raise Corruption("a user's record has a form that this build does not know: upgrade the node")
+            raise Corruption("a user's record has a format that this version does not support: upgrade the node")
         return user
 
 
@@ -164,7 +161,7 @@ async def _change_password(ctx: HandlerContext, view: StorageView) -> Response:
 async def _change_policies(ctx: HandlerContext, view: StorageView) -> Response:
     user = await _USERS.known(ctx, view)
     if ctx.data["policies"] is None and ctx.data["token_policies"] is None:
-        raise InvalidArgument("give the policies", field="token_policies")
+        raise InvalidArgument("token_policies is missing", field="token_policies")
     params = user.params.changed(ctx.data, aliases={"token_policies": "policies"})
     _USERS.put(view, _name(ctx), msgspec.structs.replace(user, params=params))
     return Response()
@@ -176,7 +173,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     stored = passwords.UNKNOWN if user is None else user.password
     right = await ctx.compute(passwords.matches, password, stored)
     if user is None or not right:
-        raise Refused("there is no such user" if user is None else "the password is wrong")
+        raise Refused("the user does not exist" if user is None else "the password is wrong")
     check_network(ctx, user.params)
     if not stored.current:
         _USERS.put(view, name, msgspec.structs.replace(user, password=await _hashed(ctx)))

@@ -1,4 +1,4 @@
-"""The clock by which client and server measure how old something is."""
+"""The clock with which the client and the node measure ages."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ _BOOTTIME: int | None = getattr(time, "CLOCK_BOOTTIME", None)
 
 
 def elapsed_s() -> float:
-    """Seconds on a clock that never goes back and counts the time in which the machine was suspended.
+    """Return seconds on a monotonic clock that keeps counting while the machine is suspended.
 
-    `time.monotonic` leaves that time out on Linux. By it, a write that a laptop sends again after a night would be
-    seconds old, and would take effect a second time once the cluster has forgotten the first.
+    On Linux `time.monotonic` stops during suspend. A write that a laptop retries after a night would then seem seconds
+    old,
+    and would be applied twice if the cluster had already forgotten its request ID.
     """
     return time.monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)

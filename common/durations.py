@@ -1,5 +1,4 @@
-"""Durations as people write them, such as `90s`, `500ms`, `1h30m` and `30d`: the one parser for requests, node.yaml and
-commands."""
+"""Parses durations such as `90s`, `500ms`, `1h30m` and `30d`, for requests, node.yaml and the command line."""
 
 from __future__ import annotations
 
@@ -21,12 +20,13 @@ _PART = re.compile(rf"({_NUMBER})({'|'.join(UNIT_S)})")
 _WHOLE = re.compile(rf"(?:{_PART.pattern})+")
 
 _CHARS_MAX = 256
-"""Every unit once, each with the longest number, fits."""
+"""Long enough for every unit once, each with the longest number."""
 
 
 def parse_seconds(text: str, *, bare: bool = True) -> Decimal | None:
-    """The seconds that a text says, exactly; None for what is not a duration. bare: whether a number without a unit is
-    one, in seconds."""
+    """Parse a duration into exact seconds, or return None if it is invalid. bare: whether a number without a unit is
+    accepted, as seconds.
+    """
     if bare and re.fullmatch(_NUMBER, text):
         return Decimal(text)
     if len(text) > _CHARS_MAX or not _WHOLE.fullmatch(text):
@@ -35,12 +35,12 @@ def parse_seconds(text: str, *, bare: bool = True) -> Decimal | None:
 
 
 def seconds(value: str | float) -> float:
-    """The seconds of a setting; a bare number means seconds. Raises ValueError for what is not a duration."""
+    """Return a setting's duration in seconds; a bare number means seconds. Raises ValueError if it is invalid."""
     if not isinstance(value, str):
         try:
             return float(value)
         except OverflowError:
-            raise ValueError("too long a duration") from None
+            raise ValueError("the duration is too long") from None
     found = parse_seconds(value)
     if found is None:
         raise ValueError(f"'{value}' is not a duration; write for example 15s, 500ms or 1m30s")

@@ -1,8 +1,8 @@
-"""Kerberos tickets by the system's own library (GSSAPI, RFC 2743; MIT's, which Debian has in libgssapi-krb5-2).
+"""Kerberos through the system's GSSAPI library (RFC 2743; MIT Kerberos, libgssapi-krb5-2 on Debian).
 
-A client makes a token for a service; the service learns from it who the client is. The Python packages for this need a
-compiler on every machine; this needs none. Run as a program it judges a token in a process of its own: what strangers
-send is read by a library in C, and not beside keys.
+A client creates a token for a service, from which the service learns the client's principal. This module uses ctypes
+because the Python packages need a compiler on every machine. Run as a program, it verifies one token, so that C code
+parses untrusted input outside the process that holds the node's keys.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _MECHANISM_ERROR = 2
 
 
 class GssError(Exception):
-    """What the library says. It quotes no key and no token."""
+    """An error from the GSSAPI library. It quotes no key and no token."""
 
 
 class _Buffer(ctypes.Structure):
@@ -32,7 +32,7 @@ class _Buffer(ctypes.Structure):
     @classmethod
     def of(cls, data: bytes) -> _Buffer:
         made = cls(len(data), ctypes.cast(c_char_p(data), c_void_p))
-        made.kept = data  # for as long as the library may read it
+        made.kept = data  # keeps the bytes alive while the library reads them
         return made
 
     def read(self) -> bytes:
@@ -63,7 +63,7 @@ _PRINCIPAL = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01"  # 1.2.840.113554.1.2.2
 
 
 def _library() -> Any:
-    """Raises GssError."""
+    """Load the GSSAPI library. Raises GssError."""
     try:
         return ctypes.CDLL(LIBRARY)
     except OSError:
@@ -81,7 +81,9 @@ def _check(library: Any, major: int, minor: c_uint32) -> None:
 
 
 def token_for(service: str) -> bytes:
-    """A token for a service, such as HTTP/vault.example.com, of whoever has a ticket here (kinit). Raises GssError."""
+    """Create a token for a service, such as HTTP/vault.example.com, from the user's ticket cache (kinit). Raises
+    GssError.
+    """
     library = _library()
     minor, name, context = c_uint32(0), c_void_p(), c_void_p()
     said, kind, mechanism = _Buffer.of(service.encode()), _Oid.of(_PRINCIPAL), _Oid.of(_SPNEGO)
@@ -89,9 +91,20 @@ def token_for(service: str) -> bytes:
         _check(library, library.gss_import_name(byref(minor), byref(said), byref(kind), byref(name)), minor)
         token = _Buffer()
         major = library.gss_init_sec_context(
-            byref(minor), None, byref(context), name, byref(mechanism), 0, _INDEFINITE, None, None, None,
-            byref(token), None, None,
-        )  # fmt: skip
+            byref(minor),
+            None,
+            byref(context),
+            name,
+            byref(mechanism),
+            0,
+            _INDEFINITE,
+            None,
+            None,
+            None,
+            byref(token),
+            None,
+            None,
+        )
         _check(library, major, minor)
         found = token.read()
         library.gss_release_buffer(byref(minor), byref(token))
@@ -102,8 +115,9 @@ def token_for(service: str) -> bytes:
 
 
 def holder_of(token: bytes, keytab: str, service: str) -> str:
-    """The principal that a token comes from, such as ada@EXAMPLE.COM. keytab: where the service's key is. Raises
-    GssError."""
+    """Verify a token and return its client principal, such as ada@EXAMPLE.COM. keytab: the name of the service's
+    keytab. Raises GssError.
+    """
     library = _library()
     minor, name, key, context, who = c_uint32(0), c_void_p(), c_void_p(), c_void_p(), c_void_p()
     said, kind = _Buffer.of(service.encode()), _Oid.of(_PRINCIPAL)
@@ -121,7 +135,7 @@ def holder_of(token: bytes, keytab: str, service: str) -> str:
         )
         _check(library, major, minor)
         if major & _CONTINUE:
-            raise GssError("the token is not a whole one")
+            raise GssError("the token is incomplete")
         _check(library, library.gss_display_name(byref(minor), who, byref(shown), None), minor)
         return shown.read().decode()
     finally:
@@ -132,8 +146,8 @@ def holder_of(token: bytes, keytab: str, service: str) -> str:
 
 
 def _judge() -> None:
-    """Read a token, a keytab and a service (hexadecimal, and text) from standard input, and print whose it is, and what
-    it is known by."""
+    """Read a token, keytab and service as JSON from standard input, and print the principal and the replay
+    cache key."""
     asked = json.load(sys.stdin)
     kept, seen = _file_in_memory(b"keytab"), _file_in_memory(b"seen")
     os.write(kept, bytes.fromhex(asked["keytab"]))
@@ -147,19 +161,22 @@ def _judge() -> None:
 
 
 def _file_in_memory(name: bytes) -> int:
-    """Gone with this process. By the C library, since conda-forge's Python has no os.memfd_create. Raises OSError."""
+    """Create an anonymous in-memory file. Uses libc because conda-forge's Python lacks os.memfd_create.
+    Raises OSError."""
     made = int(ctypes.CDLL(None, use_errno=True).memfd_create(name, 0))
     if made < 0:
-        raise OSError(ctypes.get_errno(), "cannot make a file in memory")
+        raise OSError(ctypes.get_errno(), "cannot create an in-memory file")
     return made
 
 
 def _noted(seen: int) -> bytes:
-    """What the library notes of a token against its being shown again, which is the same however the token is wrapped:
-    12 bytes and the time, at the end of a file that was empty before. Raises GssError."""
+    """Return the token's tag in the library's replay cache, which is the same however the ticket is wrapped.
+
+    The cache file was empty before, so it ends with this record: a 12-byte tag and a timestamp. Raises GssError.
+    """
     ends = os.fstat(seen).st_size
     if ends < 32:
-        raise GssError("the library has noted nothing of the token")
+        raise GssError("the Kerberos library recorded no replay cache entry for the token")
     return os.pread(seen, 12, ends - 16)
 
 

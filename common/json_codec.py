@@ -1,13 +1,6 @@
-"""JSON exactly as it came, in clients and nodes alike. The standard library's codec keeps integers of any size, and
-numbers with a fraction keep their spelling: 3.10 stays 3.10.
+"""A JSON codec that preserves values exactly, for clients and nodes.
 
-`parse_object` and `encode` refuse, with the field named, what would not come back as it was sent: members given twice,
-NaN, numbers beyond a double, lone surrogates, integers of over 4,300 digits (Python's own limit). No message repeats a
-name or a value: both may be secret.
-
-Every function takes time linear in the size of its input. The common cases run in C; the rest makes one Python call for
-each value. A call into C holds the GIL until it returns, so a thread that has called `share_gil` handles the largest
-inputs in Python, which is slower and lets other threads run.
+Integers keep their full size, and numbers with a fraction keep their spelling: 3.10 stays 3.10.
 """
 
 from __future__ import annotations
@@ -26,10 +19,10 @@ from typing import Any, Self
 from holdfast.proto.errors import InvalidArgument
 
 DATA_BYTES_MAX = 1024 * 1024
-"""How large the data of a secret or a request may be, as JSON."""
+"""The size limit of a secret's or request's data, as JSON."""
 
 DEPTH_MAX = 100
-"""How deep objects and arrays may be nested: parsers recurse, and a stack is finite."""
+"""The nesting limit of objects and arrays, because parsers recurse."""
 
 MANY_VALUES = 4096
 """Up to this many values take a few milliseconds at most. A node handles more in a worker thread."""
@@ -65,13 +58,13 @@ def share_gil() -> None:
 
 
 def encode(value: object, *, field: str, bytes_max: int = DATA_BYTES_MAX, depth_max: int = DEPTH_MAX) -> bytes:
-    """The value as UTF-8 JSON without spaces, members in their order. Raises InvalidArgument naming `field`."""
+    """Encode a value as compact UTF-8 JSON, preserving key order. Raises InvalidArgument for `field`."""
     encoded = _encode_fast(value, depth_max)
     if encoded is None:
         check(value, field=field, depth_max=depth_max)
         text = _COMPACT.write(value, "")
         encoded = None if not text.isascii() and _LONE_SURROGATE.search(text) else text.encode()
-    if encoded is None:  # not raised where an error is caught: that one would carry the whole text along as its context
+    if encoded is None:  # raised outside the except block, whose exception would attach the whole text as context
         raise InvalidArgument("a string is not valid Unicode (a lone surrogate): correct it", field=field)
     if len(encoded) > bytes_max:
         raise InvalidArgument(
@@ -81,9 +74,9 @@ def encode(value: object, *, field: str, bytes_max: int = DATA_BYTES_MAX, depth_
 
 
 def parse_object(data: bytes, *, field: str = "data", empty_ok: bool = False) -> dict[str, Any]:
-    """A JSON object from UTF-8 bytes, at most 1 MiB and 100 levels deep.
+    """Parse a JSON object of at most 1 MiB and 100 levels from UTF-8 bytes.
 
-    empty_ok: no bytes at all mean an empty object. Raises InvalidArgument naming `field`, never quoting the data.
+    empty_ok: whether empty input means an empty object. Raises InvalidArgument for `field`, without quoting the data.
     """
     if not data and empty_ok:
         return {}
@@ -98,30 +91,30 @@ def parse_object(data: bytes, *, field: str = "data", empty_ok: bool = False) ->
     except _Refused as error:
         raise InvalidArgument(f"{field}: {error}", field=field) from None
     except json.JSONDecodeError as error:
-        # `error` carries the document, so neither it nor its text may travel on.
+        # `error` holds the whole document, so it must not be chained or quoted.
         raise InvalidArgument(
             f"{field} must be a JSON object in UTF-8: {error.msg} at character {error.pos}", field=field
         ) from None
     except UnicodeDecodeError as error:
         raise InvalidArgument(f"{field} must be a JSON object in UTF-8: bad byte {error.start}", field=field) from None
     except UnicodeEncodeError:
-        raise InvalidArgument(f"{field} holds half of a UTF-16 surrogate pair", field=field) from None
+        raise InvalidArgument(f"{field} contains half of a UTF-16 surrogate pair", field=field) from None
     except ValueError:  # Python's guard against quadratic parsing of very long integers
-        raise InvalidArgument(f"{field} holds an integer of more than 4,300 digits", field=field) from None
+        raise InvalidArgument(f"{field} contains an integer of more than 4,300 digits", field=field) from None
     if not isinstance(value, dict):
         raise InvalidArgument(f'{field} must be a JSON object, such as {{"username": "admin"}}', field=field)
     return value
 
 
 class SpelledFloat(float):
-    """A float that knows how it was written. text: as in the JSON that it came from."""
+    """A float that remembers its spelling. text: the number as it appeared in the JSON."""
 
     __slots__ = ("text",)
 
     text: str
 
     def __new__(cls, text: str) -> Self:
-        """From JSON's own form of a number."""
+        """Create the float from a JSON number."""
         made = float.__new__(cls, text)
         made.text = text
         return made
@@ -171,7 +164,7 @@ def _fast_encoder() -> tuple[Callable[[object], bytes], frozenset[type]]:
     for an integer of over 4,300 digits and for a spelled number beyond the range of a double."""
     scalars = frozenset[type]({str, bool, type(None)})
     try:
-        import msgspec  # which nodes have, and the machines of applications need not
+        import msgspec  # installed on nodes, but optional for clients
     except ImportError:
         write = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
         return lambda value: write(value).encode(), scalars
@@ -193,12 +186,12 @@ def _encode_fast(value: object, depth_max: int) -> bytes | None:
         return None
     try:
         return _write_fast(value)
-    except ValueError:  # UnicodeEncodeError is one
+    except ValueError:  # includes UnicodeEncodeError
         return None
 
 
 def loads(text: str | bytes, **kwargs: Any) -> Any:
-    """As `json.loads`, of UTF-8."""
+    """Parse UTF-8 JSON as `json.loads` does, preserving the spelling of numbers."""
     decoder = _DECODER
     if isinstance(text, bytes):
         decoder, text = _decoder_for(text, decoder), text.decode(errors="surrogatepass")
@@ -206,8 +199,10 @@ def loads(text: str | bytes, **kwargs: Any) -> Any:
 
 
 def dumps(value: object, *, indent: int | None = None, spaced: bool = False) -> str:
-    """As `json.dumps`, with letters as they are. spaced: with a blank after each comma and colon, as in indented
-    text. Raises what `json.dumps` raises, and ValueError for NaN."""
+    """Encode as `json.dumps` does, without escaping non-ASCII characters.
+
+    spaced: whether a space follows each comma and colon. Raises the errors of `json.dumps`, and ValueError for NaN.
+    """
     if spaced or indent:
         return _Form(indent, spaced=True).write(value, "\n")
     encoded = _encode_fast(value, DEPTH_MAX + _ENVELOPE_DEPTH)
@@ -339,7 +334,7 @@ _SCALAR_WRITERS: Mapping[type, Callable[[Any], str]] = {
 
 
 class _Form:
-    """The general encoder, with the layout of its text."""
+    """The general encoder, with its indentation and separators."""
 
     def __init__(self, indent: int | None, *, spaced: bool) -> None:
         self._indent = indent
@@ -347,7 +342,7 @@ class _Form:
         self._colon = ": " if spaced else ":"
 
     def write(self, value: object, line: str) -> str:
-        """Any value. line: the line end and what the line of the value begins with."""
+        """Encode any value. line: a newline plus the indentation of the value's line."""
         if (write_scalar := _SCALAR_WRITERS.get(type(value))) is not None:
             return write_scalar(value)
         inner = line if self._indent is None else line + " " * self._indent
@@ -357,7 +352,7 @@ class _Form:
         elif isinstance(value, Mapping):
             begin, end = "{", "}"
             parts = [f"{_name(name)}{self._colon}{self.write(member, inner)}" for name, member in value.items()]
-        else:  # a subclass of a scalar type, or no JSON
+        else:  # a subclass of a scalar type, or not a JSON value
             return json.dumps(value, ensure_ascii=False, allow_nan=False)
         if self._indent is None or not parts:
             return f"{begin}{self._comma.join(parts)}{end}"
@@ -368,12 +363,12 @@ _COMPACT = _Form(None, spaced=False)
 
 
 def _name(key: object) -> str:
-    """A member's name: `json.dumps` makes strings of numbers there."""
+    """Encode an object key. As in `json.dumps`, a number becomes a string."""
     return json.encoder.encode_basestring(key if isinstance(key, str) else json.dumps(key))
 
 
 def check(value: object, *, field: str, depth_max: int = DEPTH_MAX) -> None:
-    """Raise InvalidArgument naming `field` when a value is not JSON, or not JSON that can be kept exactly."""
+    """Raise InvalidArgument for `field` unless the value is JSON that can be stored exactly."""
     level: list[object] = [value]
     depth = 0
     while level:
@@ -383,7 +378,9 @@ def check(value: object, *, field: str, depth_max: int = DEPTH_MAX) -> None:
         for item in level:
             if isinstance(item, dict):
                 if not all(isinstance(name, str) for name in item):
-                    raise InvalidArgument("an object has a name that is not a string: JSON has no other", field=field)
+                    raise InvalidArgument(
+                        "an object has a key that is not a string, which JSON does not allow", field=field
+                    )
                 below.extend(item.values())
             elif isinstance(item, list | tuple):
                 below.extend(item)
@@ -398,12 +395,14 @@ def _check_scalar(value: object, field: str) -> None:
         return
     if isinstance(value, float):
         if not math.isfinite(value):
-            raise InvalidArgument("the data has NaN or an infinity, which JSON has not: send a string", field=field)
+            raise InvalidArgument(
+                "the data contains NaN or an infinity, which JSON does not allow: send a string", field=field
+            )
     elif isinstance(value, int):
         if not -_INTEGER_LIMIT < value < _INTEGER_LIMIT:
             raise InvalidArgument("the data has an integer of over 4,300 digits: send a string", field=field)
     else:
-        raise InvalidArgument("the data has a value that JSON has no form for: send a string", field=field)
+        raise InvalidArgument("the data contains a value that JSON cannot represent: send a string", field=field)
 
 
 class _Refused(ValueError):
@@ -413,7 +412,7 @@ class _Refused(ValueError):
 def _members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     members = dict(pairs)
     if len(members) != len(pairs):
-        raise _Refused("a member is given twice in one object")
+        raise _Refused("a key is given twice in one object")
     return members
 
 
@@ -454,12 +453,12 @@ def has_many_values(data: bytes) -> bool:
 
 
 def _depth(data: bytes) -> int:
-    """The deepest nesting of brackets outside strings; for malformed JSON an upper bound is good enough."""
+    """Return the deepest nesting of brackets outside strings, or an upper bound for malformed JSON."""
     return max(itertools.accumulate(map(_STEPS.__getitem__, _outside_strings(data, _NO_BRACKETS))), default=0)
 
 
 def _outside_strings(data: bytes, delete: bytes) -> bytes:
-    """What is outside the strings of a JSON text. delete: bytes to leave out; not the quote."""
+    """Return the bytes outside the strings of a JSON text. delete: bytes to omit, which must not include the quote."""
     return b"".join(_drop_escapes(data).translate(None, delete=delete).replace(b'""', b"").split(b'"')[::2])
 
 

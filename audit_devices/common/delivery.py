@@ -1,10 +1,9 @@
-"""What the audit devices share that send their entries away: the order of the lines, deadlines, and another try.
+"""Ordered delivery with timeouts and retries, for the audit devices that send entries over a network.
 
-Lines leave one batch after another. A batch whose end is not known, because the connection broke or nothing was
-answered in time, is kept and sent again, line for line the same, before anything else: so nothing of a chain is lost
-while the device is open, and a receiver may see a line twice, which `holdfast audit verify` knows. Where the transport
-acknowledges nothing, the newest lines are sent again over a new connection, since the old one may have lost them. An
-entry counts as recorded when the transport says so, never when it stands in a queue.
+Batches are sent one at a time. A batch with an unknown outcome (a broken connection or a timeout) is resent unchanged
+before anything else. So the hash chain has no gaps while the device is open, but a receiver may see duplicate lines,
+which `holdfast audit verify` accepts. On a transport without acknowledgements the most recent lines are resent after
+reconnecting, since the old connection may have lost them. A queued entry never counts as recorded.
 """
 
 from __future__ import annotations
@@ -22,28 +21,30 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 BATCH_MAX = 128
 BATCH_BYTES_MAX = 1024 * 1024
-"""How much is sent at once: lines, and bytes unless one line alone is longer."""
+"""The limits of one batch, in lines and bytes. A single line may exceed the byte limit."""
 
 WAITING_MAX = 2048
-"""How many entries may wait: those of requests that gave up stand in the queue while a receiver hangs."""
+"""The limit of the queue. While a receiver hangs, the entries of abandoned requests stay queued."""
 
 REST_S = 0.2
-"""How long entries are refused at once after a connection could not be made, in seconds."""
+"""How long entries fail immediately after a connection failure, in seconds."""
 
 RECENT_MAX = 128
 RECENT_BYTES_MAX = 1024 * 1024
-"""How much of what was sent is sent again over a new connection: lines, and bytes."""
+"""How much is resent after reconnecting, in lines and bytes."""
 
 DATA_BYTES_KEPT = 4096
-"""What of a request or answer stays in an entry that is too long as a whole, in bytes."""
+"""In an oversized entry, request or response data up to this size is kept."""
 
 CHAIN_BYTES_MAX = 512
-"""What the chain adds to an entry, at most."""
+"""The most bytes that the hash chain adds to an entry."""
 
 
 def shortened(entry: bytes) -> bytes:
-    """An entry whose longest members are each replaced by their SHA-256 (of the JSON as it stands in the entry that a
-    `file` has) and size: what was asked of whom by whom stays."""
+    """Replace an entry's large request and response data with its size and SHA-256.
+
+    The hash covers the JSON as a `file` device records it. The caller, operation and path remain.
+    """
     members: dict[str, Any] = msgspec.json.decode(entry)
     for part in (members.get("request"), members.get("response")):
         if isinstance(part, dict) and len(data := msgspec.json.encode(part.get("data"))) > DATA_BYTES_KEPT:
@@ -52,32 +53,33 @@ def shortened(entry: bytes) -> bytes:
 
 
 class Refused(Exception):
-    """The receiver was reached and did not keep what was sent. What follows is not affected."""
+    """The receiver rejected a batch. Later batches are not affected."""
 
 
 class Transport(Protocol):
-    """The way to a receiver. acknowledges: whether what `send` has let pass is known to have been received."""
+    """A connection to a receiver. acknowledges: whether a successful `send` proves that the lines were received."""
 
     @property
     def acknowledges(self) -> bool: ...
 
     async def connect(self) -> bool:
-        """Be connected. Returns whether a connection was made now, rather than before. Raises OSError."""
+        """Connect if necessary, and return whether the connection is new. Raises OSError."""
         ...
 
     async def send(self, lines: Sequence[bytes]) -> None:
-        """Send lines, which end in no newline. Returns when the receiver has them, as far as the transport knows.
+        """Send lines, given without newlines. Returns once they are delivered, as far as the transport can tell.
 
-        Raises Refused when it certainly keeps none of them, OSError when that is not known."""
+        Raises Refused if the receiver certainly stored none of them, and OSError if the outcome is unknown.
+        """
         ...
 
     async def close(self) -> None:
-        """Let go of the connection, if there is one."""
+        """Close the connection, if there is one."""
         ...
 
 
 class _Entry:
-    """One entry on its way. bytes: empty when nobody waits for it any more."""
+    """A queued entry. bytes: empty once its request has been cancelled."""
 
     __slots__ = ("bytes", "future")
 
@@ -95,7 +97,7 @@ class _Entry:
 
 
 class Sender:
-    """An AuditSink over a transport. timeout_s: for one batch. line_bytes_max: the longest line that it takes."""
+    """An AuditSink over a transport. timeout_s: the timeout of one batch. line_bytes_max: the line limit."""
 
     def __init__(self, transport: Transport, chain: Chain, *, timeout_s: float, line_bytes_max: int) -> None:
         chain.name_lines()
@@ -113,7 +115,7 @@ class Sender:
         self._task: asyncio.Task[None] | None = None
 
     async def open(self) -> Sender:
-        """Connect and begin. Raises OSError."""
+        """Connect and start the sending task. Raises OSError."""
         try:
             async with asyncio.timeout(self._timeout_s):
                 await self._transport.connect()
@@ -124,17 +126,16 @@ class Sender:
         return self
 
     async def write(self, entry: bytes) -> None:
-        """See AuditSink."""
         if self._closed:
             raise FailedPrecondition("the audit device is closed")
         if len(self._waiting) >= WAITING_MAX:
-            raise FailedPrecondition("the receiver has taken nothing for too long: entries wait already")
+            raise FailedPrecondition("the audit queue is full: the receiver has not accepted entries for too long")
         if len(entry) + CHAIN_BYTES_MAX > self._line_bytes_max:
             entry = shortened(entry)
         if len(entry) + CHAIN_BYTES_MAX > self._line_bytes_max:
             raise FailedPrecondition(
-                f"the entry is over the {self._line_bytes_max} bytes that this device can send at once:"
-                " enable a file, a stream or an http device beside it"
+                f"the entry exceeds this device's limit of {self._line_bytes_max} bytes: also enable a file,"
+                " stream socket or http audit device"
             )
         waiting = _Entry(entry)
         self._waiting.append(waiting)
@@ -146,7 +147,6 @@ class Sender:
             raise
 
     async def close(self) -> None:
-        """See AuditSink."""
         self._closed = True
         self._wake.set()
         if self._task is not None:
@@ -185,16 +185,16 @@ class Sender:
             await self._one_by_one(batch, refusal)
         except (OSError, TimeoutError, HoldfastError) as error:
             _end(batch, error)
-        except Exception as error:  # whatever it was, these entries are not known to be kept
+        except Exception as error:  # the entries are not known to be recorded
             _end(batch, error)
             raise
         else:
             _end(batch, None)
 
     async def _one_by_one(self, batch: list[_Entry], refusal: Refused) -> None:
-        """A batch was refused: one line of it may be at fault, and must not take the others with it."""
+        """Resend a rejected batch entry by entry, so that one bad entry does not fail the others."""
         if len(batch) == 1:
-            _end(batch, FailedPrecondition(f"the receiver refused the entry: {refusal}"))
+            _end(batch, FailedPrecondition(f"the receiver rejected the entry: {refusal}"))
             return
         for entry in batch:
             if entry.bytes:
@@ -214,8 +214,12 @@ class Sender:
             raise
 
     async def _settle_before(self) -> None:
-        """Settle what an earlier batch left. When that is refused, whether the first try was kept stays unknown, so a
-        new chain begins: to go on, or to go back, could make a gap of what is none."""
+        """Resend the lines of an earlier batch whose outcome is unknown.
+
+        If they are rejected, the first attempt may still have been stored, so a new chain begins. Continuing or
+        rewinding
+        the old chain could show a false gap.
+        """
         try:
             await self._settle()
         except Refused:
@@ -223,13 +227,12 @@ class Sender:
             self._chain.begin_anew()
 
     async def _settle(self) -> None:
-        """Send what is to be sent; anew at once where an old connection turns out to be broken. Raises Refused,
-        OSError, TimeoutError."""
+        """Send the pending lines, retrying once if an old connection is broken. Raises Refused or OSError."""
         if not self._unsettled:
             return
         clock = asyncio.get_running_loop().time
         if clock() < self._rest_until:
-            raise ConnectionError("the receiver could not be reached a moment ago")
+            raise ConnectionError("the receiver was unreachable a moment ago")
         try:
             async with asyncio.timeout(self._timeout_s):
                 if await self._try(again=True):
@@ -249,7 +252,7 @@ class Sender:
             self._recent_bytes -= len(self._recent.popleft())
 
     async def _try(self, *, again: bool) -> bool:
-        """Returns whether another try, over a new connection, may help."""
+        """Send the pending lines once. Returns whether to retry over a new connection."""
         fresh = await self._transport.connect()
         try:
             await self._transport.send([*self._recent, *self._unsettled] if fresh else self._unsettled)

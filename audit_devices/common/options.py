@@ -10,21 +10,21 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 TIMEOUT_MS_MAX = 10_000
 TIMEOUT_MS_DEFAULT = 1500
-"""How long a batch of entries may take, in milliseconds. The core waits for 2 s."""
+"""The maximum and the default of write_timeout, in milliseconds. The core waits for 2 s."""
 
 
 def write_timeout_s(given: str) -> float:
-    """The option write_timeout, in seconds; "" for the default. Raises InvalidArgument."""
+    """Parse write_timeout into seconds; "" means the default. Raises InvalidArgument."""
     timeout_s = float(parse_seconds(given or f"{TIMEOUT_MS_DEFAULT}ms") or 0)
     if not 0.001 <= timeout_s <= TIMEOUT_MS_MAX / 1000:
         raise InvalidArgument(
-            f'write_timeout must be "1ms" to "{TIMEOUT_MS_MAX}ms", or seconds such as "2s"', field="write_timeout"
+            f'write_timeout must be a duration from "1ms" to "{TIMEOUT_MS_MAX}ms", such as "2s"', field="write_timeout"
         )
     return timeout_s
 
 
 def host_and_port(address: str, field: str) -> tuple[str, int]:
-    """ "host:port" or "[IPv6]:port". Raises InvalidArgument naming `field`."""
+    """Parse "host:port" or "[IPv6]:port". Raises InvalidArgument for `field`."""
     host, mark, port = address.rpartition(":")
     bracketed = host.startswith("[") and host.endswith("]")
     plain = host[1:-1] if bracketed else host
@@ -32,15 +32,15 @@ def host_and_port(address: str, field: str) -> tuple[str, int]:
     if not mark or not plain or (":" in plain) != bracketed or not digits or not 0 < int(port) < 65_536:
         raise InvalidArgument(f'{field} must be "host:port" or "[IPv6]:port"', field=field)
     if not plain.isascii() or any(character.isspace() or character in "/@" for character in plain):
-        raise InvalidArgument(f"{field} names no host", field=field)
+        raise InvalidArgument(f"{field} has an invalid host name", field=field)
     return plain, int(port)
 
 
 def trusting(ca_file: str) -> ssl.SSLContext:
-    """A TLS client that trusts the certificates in a file, or the system's. Raises FailedPrecondition."""
+    """Return a TLS context that trusts the CAs in a file, or else the system's. Raises FailedPrecondition."""
     try:
         context = client_context(cafile=ca_file or None)
     except (OSError, ssl.SSLError):
-        raise FailedPrecondition("ca_file cannot be read on this node, or holds no certificate") from None
+        raise FailedPrecondition("ca_file cannot be read on this node, or contains no certificate") from None
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     return context

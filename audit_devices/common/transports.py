@@ -9,13 +9,15 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 DATAGRAM_BYTES_MAX = 65_000
-"""The longest line in one UDP datagram, with what is around it."""
+"""The line limit for UDP, which leaves space for the framing in one datagram."""
 
 
 class Streams:
-    """A Transport over a stream of bytes. It knows that this machine's kernel has taken the lines, not more.
+    """A Transport over a byte stream. A successful send means only that the local kernel has accepted the lines.
 
-    opening: the arguments of asyncio.open_connection or open_unix_connection (`path`). frame: a line as it is sent."""
+    opening: the arguments of asyncio.open_connection, or of open_unix_connection if it has `path`.
+    frame: converts a line to the bytes to send.
+    """
 
     def __init__(self, opening: dict[str, object], frame: Framing) -> None:
         self._opening = opening
@@ -25,24 +27,21 @@ class Streams:
         self.acknowledges = False
 
     async def connect(self) -> bool:
-        """See Transport."""
         if self._writer is not None and self._watch is not None and not self._watch.done():
             return False
         await self.close()
         opened = asyncio.open_unix_connection if "path" in self._opening else asyncio.open_connection
         reader, self._writer = await opened(**self._opening)  # type: ignore[arg-type]
-        self._writer.transport.set_write_buffer_limits(high=0)  # what `drain` has let pass is with the kernel
+        self._writer.transport.set_write_buffer_limits(high=0)  # `drain` returns only once the kernel has everything
         self._watch = asyncio.create_task(_read_to_the_end(reader))
         return True
 
     async def send(self, lines: Sequence[bytes]) -> None:
-        """See Transport."""
         assert self._writer is not None
         self._writer.write(b"".join(self._frame(line) for line in lines))
         await self._writer.drain()
 
     async def close(self) -> None:
-        """See Transport."""
         writer, watch, self._writer, self._watch = self._writer, self._watch, None, None
         if watch is not None:
             watch.cancel()
@@ -57,20 +56,20 @@ class Streams:
 
 
 class Framing(Protocol):
-    """How a line is sent."""
+    """Converts a line to the bytes to send."""
 
     def __call__(self, line: bytes, /) -> bytes: ...
 
 
 async def _read_to_the_end(reader: asyncio.StreamReader) -> None:
-    """End when the receiver ends the connection. It has nothing to say that would be read."""
+    """Discard received data, and return when the receiver closes the connection."""
     with contextlib.suppress(OSError):
         while await reader.read(65_536):
             pass
 
 
 class Datagrams:
-    """A Transport over datagrams, one a line. target: (host, port) of UDP, or the path of a Unix socket."""
+    """A Transport that sends one datagram per line. target: a UDP host and port, or the path of a Unix socket."""
 
     def __init__(self, target: tuple[str, int] | str, frame: Callable[[bytes], bytes]) -> None:
         self._target = target
@@ -79,7 +78,6 @@ class Datagrams:
         self.acknowledges = False
 
     async def connect(self) -> bool:
-        """See Transport."""
         if self._socket is not None:
             return False
         family: int = socket.AF_UNIX
@@ -100,7 +98,6 @@ class Datagrams:
         return True
 
     async def send(self, lines: Sequence[bytes]) -> None:
-        """See Transport."""
         assert self._socket is not None
         loop = asyncio.get_running_loop()
         for line in lines:
@@ -109,11 +106,10 @@ class Datagrams:
             except ConnectionRefusedError:
                 if isinstance(self._target, str):
                     raise
-                # The answer to an earlier datagram: nobody listened then. This one has not been sent.
+                # The error belongs to an earlier datagram, and this one has not been sent.
                 await loop.sock_sendall(self._socket, self._frame(line))
 
     async def close(self) -> None:
-        """See Transport."""
         opened, self._socket = self._socket, None
         if opened is not None:
             with contextlib.suppress(OSError):

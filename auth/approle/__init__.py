@@ -1,4 +1,4 @@
-"""`approle`: roles for machines. See `engine.py`."""
+"""The `approle` auth method, for machines and applications."""
 
 from holdfast.auth.approle.engine import ApproleMethod
 

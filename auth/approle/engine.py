@@ -1,10 +1,9 @@
-"""`approle`: a machine logs in with the role id of its role and, unless the role does without, a secret id. The
-meanings are Vault's.
+"""AppRole logins: a machine presents a role ID and, if the role requires one, a secret ID. The API is Vault's.
 
-A secret id's uses are counted in the write that makes the token, on the leader, so of many logins at once exactly as
-many succeed as there are uses, over all nodes. Unknown role ids and unknown, ended, used-up and misplaced secret ids
-are refused alike. Failed logins lock nothing: a secret id is 122 random bits, and a role id, which is no secret, would
-otherwise be enough to lock its machines out.
+The leader counts a secret ID's use in the write that creates the token, so concurrent logins on any nodes succeed
+exactly as many times as uses remain. All failures return the same error. Failed logins cause no lockout: a secret ID
+has
+122 random bits, and otherwise the role ID, which is not secret, would be enough to lock a role's machines out.
 """
 
 from __future__ import annotations
@@ -33,50 +32,52 @@ from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec
 from holdfast.core.plugin.forms import common, contained
 from holdfast.core.plugin.periodic import PeriodicContext
 
-_REFUSED = "the role id or the secret id is wrong, has ended, or may not be used from here"
+_REFUSED = "the role ID or secret ID is invalid or expired, or login is not allowed from this address"
 
 _LOGIN = {
-    "role_id": Text("The role id.", required=True, bytes_max=512),
-    "secret_id": Text("The secret id.", bytes_max=512, secret=True),
+    "role_id": Text("Role ID of the AppRole.", required=True, bytes_max=512),
+    "secret_id": Text("Secret ID. Required unless the role has bind_secret_id=false.", bytes_max=512, secret=True),
 }
 
 
 class ApproleMethod:
-    """See the module."""
+    """The `approle` auth method."""
 
-    help = "Logins of machines by role id and secret id."
+    help = "Authenticate machines with a role ID and a secret ID."
 
     kind = "auth"
 
     type = "approle"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
-        login = OperationSpec(logs_in(_REFUSED, _login), "Log in.", _LOGIN, in_turn=_meets)
-        return (  # looked through in this order
-            PathSpec("login", {Operation.UPDATE: login}, "Logs a machine in.", unauthenticated=True),
+        login = OperationSpec(logs_in(_REFUSED, _login), "Log in and receive a token.", _LOGIN, in_turn=_meets)
+        return (  # matched in this order
+            PathSpec(
+                "login", {Operation.UPDATE: login}, "Log in with a role ID and a secret ID.", unauthenticated=True
+            ),
             *secret_id_paths(),
             *role_paths(),
         )
 
     @property
     def period_s(self) -> float:
-        """See Periodic."""
+        """The interval between tidy runs, in seconds."""
         return 3600.0
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """See Periodic: tidies secret ids."""
+        """Tidy one page of secret IDs. Returns whether more remain."""
         return (await tidy(view, context.now))[1]
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """See RenewsLogins."""
+        """Re-evaluate a login for token renewal, with the role's current parameters."""
         name = metadata.get("role_name", "")
         role = await load_role(view, name) if name else None
         return None if role is None else role.params.login(role.role_id, metadata=metadata)
 
 
 async def _meets(ctx: HandlerContext, view: StorageView) -> str:
-    """Logins that count a use of one secret id wait for each other. All others meet in no record."""
+    """Return the key that serializes logins with the same limited-use secret ID, or "": other logins cannot
+    conflict."""
     try:
         role, _, hashed, secret = await _given(ctx, view)
     except Refused:
@@ -85,7 +86,7 @@ async def _meets(ctx: HandlerContext, view: StorageView) -> str:
 
 
 class _Given(NamedTuple):
-    """What a login names. hashed, secret: its secret id, if there is one."""
+    """The records that a login refers to. hashed, secret: its secret ID, if that exists."""
 
     role: Role
     role_name: str
@@ -99,7 +100,7 @@ async def _given(ctx: HandlerContext, view: StorageView) -> _Given:
         if (found := await role_with(view, hashed.role_id(role_id))) is not None:
             break
     else:
-        raise Refused("there is no role with this role id")
+        raise Refused("no role has this role ID")
     name, role = found
     for secret_id in _as_typed(ctx.data["secret_id"]) if role.bind_secret_id else ():
         its_hash = hashed.secret_id(secret_id)
@@ -109,7 +110,7 @@ async def _given(ctx: HandlerContext, view: StorageView) -> _Given:
 
 
 def _as_typed(text: str) -> Iterator[str]:
-    """A text, and without what stands around it: one that comes from a file has a new line at its end."""
+    """Yield the string, and then its stripped form: a value that is read from a file ends with a newline."""
     yield text
     if (stripped := text.strip()) != text:
         yield stripped
@@ -118,26 +119,26 @@ def _as_typed(text: str) -> Iterator[str]:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     role, name, hashed, secret = await _given(ctx, view)
     if not contained(ctx.remote_address, role.secret_id_bound_cidrs):
-        raise Refused("secret_id_bound_cidrs leaves out where it comes from")
+        raise Refused("the client's address is not in secret_id_bound_cidrs")
     metadata = known = {"role_name": name}
     cidrs = role.params.token_bound_cidrs
     if not contained(ctx.remote_address, cidrs):
-        raise Refused("token_bound_cidrs leaves out where it comes from")
+        raise Refused("the client's address is not in token_bound_cidrs")
     if role.bind_secret_id:
         if secret is None or secret.ended(ctx.now):
-            raise Refused("the role has no such secret id, or it has ended")
+            raise Refused("the secret ID does not exist or has expired")
         if not contained(ctx.remote_address, secret.cidrs):
-            raise Refused("the cidr_list of the secret id leaves out where it comes from")
+            raise Refused("the client's address is not in the secret ID's cidr_list")
         await _use(ctx, view, role, hashed, secret)
         metadata = {**secret.metadata, **known}
         if not contained(ctx.remote_address, secret.token_cidrs):
-            raise Refused("the token_bound_cidrs of the secret id leave out where it comes from")
-        cidrs = common(cidrs, secret.token_cidrs) or ()  # the role may have been bound closer since
+            raise Refused("the client's address is not in the secret ID's token_bound_cidrs")
+        cidrs = common(cidrs, secret.token_cidrs) or ()  # the role's CIDRs may have been narrowed since
     return role.params.login(role.role_id, metadata=metadata, alias_metadata=known, bound_cidrs=cidrs)
 
 
 async def _use(ctx: HandlerContext, view: StorageView, role: Role, hashed: str, secret: SecretId) -> None:
-    """Count a use of a secret id."""
+    """Count one use of a secret ID."""
     if secret.uses_left == 1:
         await remove(view, role.uuid, hashed, secret)
     elif secret.uses_left:

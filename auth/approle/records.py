@@ -1,14 +1,14 @@
-"""What is stored of roles and secret ids.
+"""The storage layout of AppRole roles and secret IDs.
 
-    salt                       32 random bytes, made with the first role
+    salt                       32 random bytes, generated with the first role
     role/<name>                a role
-    role-id/<hash>             the name of the role with this role id
-    owner/<uuid>               the name of the role that this is the uuid of; what is below secret/<uuid> goes with it
-    secret/<uuid>/id/<hash>    a secret id of that role
-    secret/<uuid>/by/<hash>    the <hash> of the secret id with this accessor
-    tidied                     <uuid>/<hash>: how far a round of tidying is
+    role-id/<hash>             the name of the role with this role ID
+    owner/<uuid>               the name of the role with this UUID, which owns secret/<uuid>
+    secret/<uuid>/id/<hash>    a secret ID of that role
+    secret/<uuid>/by/<hash>    the <hash> of the secret ID with this accessor
+    tidied                     <uuid>/<hash>: the position of the current tidy run
 
-<hash> is HMAC-SHA-256 under the salt: nothing stored gives a role id or a secret id back.
+<hash> is HMAC-SHA-256 keyed with the salt, so storage keys reveal no role ID or secret ID.
 """
 
 from __future__ import annotations
@@ -29,8 +29,11 @@ SALT_BYTES = 32
 
 
 class Role(Redacted, frozen=True, kw_only=True):
-    """A role. Durations are in seconds, 0 for none. uuid: names its secret ids; another role under the same name has
-    another one. secret_id_num_uses: of a new secret id; 0 for no limit."""
+    """A role. Durations are in seconds, with 0 for no limit.
+
+    uuid: links the role to its secret IDs; a role that is re-created under the same name gets a new UUID.
+    secret_id_num_uses: the use limit of a new secret ID, or 0 for none.
+    """
 
     uuid: str
     role_id: str
@@ -43,7 +46,7 @@ class Role(Redacted, frozen=True, kw_only=True):
 
 
 class SecretId(Redacted, frozen=True, kw_only=True):
-    """A secret id, without itself. uses_left: 0 for no limit. ttl: in seconds, 0 for none."""
+    """The properties of a secret ID, without its value. uses_left and ttl (in seconds) are 0 for no limit."""
 
     accessor: str
     created: datetime
@@ -57,32 +60,32 @@ class SecretId(Redacted, frozen=True, kw_only=True):
 
     @property
     def expires(self) -> datetime | None:
-        """When it ends; None when it does not."""
+        """The expiration time, or None if the secret ID does not expire."""
         return self.created + timedelta(seconds=self.ttl) if self.ttl else None
 
     def ended(self, now: datetime) -> bool:
-        """Whether its time is over."""
+        """Return whether the secret ID has expired."""
         return self.expires is not None and self.expires <= now
 
 
 class Hashes:
-    """Keyed hashes of one mount. salt: None where there is none; then nothing is stored that any hash could find."""
+    """The keyed hashes of one mount. salt: None if the mount has none yet, in which case no hash matches any record."""
 
     def __init__(self, salt: bytes | None) -> None:
         if salt is not None and len(salt) != SALT_BYTES:
-            raise Corruption("the salt of an approle mount is damaged: restore this node from its peers")
+            raise Corruption("the salt of an AppRole mount is corrupt: restore this node from its peers")
         self._keyed = KeyedHash(salt or b"")
 
     def role_id(self, role_id: str) -> str:
-        """Where the name of the role with a role id is."""
+        """Return the storage path that maps a role ID to its role's name."""
         return f"role-id/{self._hash('role-id', role_id)}"
 
     def secret_id(self, secret_id: str) -> str:
-        """The hash of a secret id."""
+        """Hash a secret ID."""
         return self._hash("secret-id", secret_id)
 
     def accessor(self, accessor: str) -> str:
-        """The hash of an accessor."""
+        """Hash an accessor."""
         return self._hash("accessor", accessor)
 
     def _hash(self, purpose: str, text: str) -> str:
@@ -90,23 +93,23 @@ class Hashes:
 
 
 async def hashes(view: StorageView, random_bytes: Callable[[int], bytes] | None = None) -> Hashes:
-    """The mount's; the salt is made when random_bytes are given and there is none yet."""
+    """Return the mount's hashes. Generates the salt if it is missing and random_bytes is given."""
     if random_bytes is not None and await view.get("salt") is None:
         view.put("salt", random_bytes(SALT_BYTES))
     return await view.parsed("salt", Hashes)
 
 
-ROLE_NAME = {"role_name": "The role's name; upper case counts as lower case."}
-"""What paths with a role in them capture."""
+ROLE_NAME = {"role_name": "Name of the role (case-insensitive)."}
+"""The path parameter of role paths."""
 
 
 def role_name(ctx: HandlerContext) -> str:
-    """The role that a path names: in lower case, as Vault has it."""
+    """Return the role name in the request path, in lower case as in Vault."""
     return ctx.fields["role_name"].lower()
 
 
 async def load_role(view: StorageView, name: str) -> Role | None:
-    """The role of a name. Raises Corruption."""
+    """Load a role by name. Raises Corruption."""
     return await view.parsed(f"role/{name}", _role)
 
 
@@ -115,7 +118,7 @@ def _role(record: bytes | None) -> Role | None:
 
 
 async def role_with(view: StorageView, hashed: str) -> tuple[str, Role] | None:
-    """The role whose role id has a hash, and its name."""
+    """Return the name and the role for a hashed role ID."""
     try:
         name = await view.parsed(hashed, _name)
     except _NotKept:
@@ -125,8 +128,10 @@ async def role_with(view: StorageView, hashed: str) -> tuple[str, Role] | None:
 
 
 async def secret_id_with(view: StorageView, role: Role, hashed: str) -> SecretId | None:
-    """As `load_secret_id`, for logins. One whose uses are counted is read each time, and so is a precondition of the
-    login whatever the leader knows."""
+    """Load a secret ID for a login, from the cache if its uses are unlimited.
+
+    A limited-use secret ID is always read from storage, which makes it a precondition of the login's write.
+    """
     try:
         return await view.parsed(secret_path(role.uuid, hashed), _unlimited)
     except _NotKept:
@@ -134,7 +139,9 @@ async def secret_id_with(view: StorageView, role: Role, hashed: str) -> SecretId
 
 
 class _NotKept(Exception):
-    """Raised where nothing is stored, so that strangers have nothing kept in memory, and for what changes each time."""
+    """Prevents caching: of a missing record, so that unauthenticated clients cannot fill the cache, and of a record
+    that changes with every use.
+    """
 
 
 def _name(record: bytes | None) -> str:
@@ -151,34 +158,34 @@ def _unlimited(record: bytes | None) -> SecretId:
 
 
 async def known_role(ctx: HandlerContext, view: StorageView) -> Role:
-    """The role that a path names. Raises NotFound."""
+    """Load the role that the request path names. Raises NotFound."""
     role = await load_role(view, role_name(ctx))
     if role is None:
-        raise NotFound("there is no role of this name")
+        raise NotFound("no role with this name exists")
     return role
 
 
 async def load_secret_id(view: StorageView, role: Role, hashed: str) -> SecretId | None:
-    """The secret id of a hash. Raises Corruption."""
+    """Load a secret ID by its hash. Raises Corruption."""
     return await find(view, secret_path(role.uuid, hashed), SecretId)
 
 
 async def remove(view: StorageView, uuid: str, hashed: str, secret: SecretId) -> None:
-    """Remove a secret id of a role."""
+    """Delete a secret ID and its accessor."""
     view.delete(secret_path(uuid, hashed))
     view.delete(accessor_path(uuid, (await hashes(view)).accessor(secret.accessor)))
 
 
 def secret_path(uuid: str, hashed: str) -> str:
-    """Where a secret id is."""
+    """Return the storage path of a secret ID."""
     return f"secret/{uuid}/id/{hashed}"
 
 
 def accessor_path(uuid: str, hashed: str) -> str:
-    """Where the hash of the secret id with an accessor is."""
+    """Return the storage path that maps an accessor to its secret ID's hash."""
     return f"secret/{uuid}/by/{hashed}"
 
 
 def encode(record: Any) -> bytes:
-    """The stored form."""
+    """Encode a record for storage."""
     return msgspec.msgpack.encode(record)

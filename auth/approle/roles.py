@@ -1,4 +1,4 @@
-"""Roles: `role`, `role/<name>`, `role/<name>/role-id`, and one path for each parameter."""
+"""The AppRole paths `role`, `role/<name>` and `role/<name>/role-id`, and one path for each role parameter."""
 
 from __future__ import annotations
 
@@ -37,27 +37,39 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
 
 DROPPED_AT_ONCE_MAX = 100
-"""How many secret ids go with their role in one write; tidying removes the others, which are refused all the same."""
+"""How many secret IDs are deleted in the same write as their role. The rest are unusable, and tidy removes them."""
 
-_ID = Text("The role id; one is drawn when it is not given.", bytes_max=512)
+_ID = Text("Role ID. A new role gets a random one by default.", bytes_max=512)
 
 _OWN: Mapping[str, Field] = {
-    "bind_secret_id": Boolean("Whether a login needs a secret id; true when not given."),
-    "secret_id_bound_cidrs": Networks("The networks that secret ids may be used from.", default=None),
-    "secret_id_num_uses": Integer("How often each secret id may be used; 0 for no limit.", maximum=2**31 - 1),
-    "secret_id_ttl": Duration("How long each secret id lives; 0 for no limit."),
-    "local_secret_ids": Boolean("Must be false: secret ids are kept with their role."),
+    "bind_secret_id": Boolean("Require a secret ID to log in. Defaults to true."),
+    "secret_id_bound_cidrs": Networks("CIDR blocks from which the role's secret IDs can be used.", default=None),
+    "secret_id_num_uses": Integer(
+        "Number of times that each secret ID can be used. 0 means unlimited.", maximum=2**31 - 1
+    ),
+    "secret_id_ttl": Duration("TTL of each secret ID. 0 means that secret IDs do not expire."),
+    "local_secret_ids": Boolean("Must be false: secret IDs are always stored with their role."),
 }
 
 _OLDER: Mapping[str, tuple[str, Field]] = {
-    "policies": ("token_policies", Policies("The token's policies.", default=None, deprecated="token_policies")),
-    "period": ("token_period", Duration("The token's period.", deprecated="token_period")),
+    "policies": (
+        "token_policies",
+        Policies("Policies to attach to the role's tokens.", default=None, deprecated="token_policies"),
+    ),
+    "period": (
+        "token_period",
+        Duration("Period of the role's tokens, if they are periodic.", deprecated="token_period"),
+    ),
     "bound_cidr_list": (
         "secret_id_bound_cidrs",
-        Networks("The networks.", default=None, deprecated="secret_id_bound_cidrs"),
+        Networks(
+            "CIDR blocks from which the role's secret IDs can be used.",
+            default=None,
+            deprecated="secret_id_bound_cidrs",
+        ),
     ),
 }
-"""Older names of parameters."""
+"""Deprecated parameter names."""
 
 _FIELDS: Mapping[str, Field] = {
     "role_id": _ID,
@@ -72,20 +84,20 @@ _ONE_BY_ONE = {
     "bound-cidr-list": "secret_id_bound_cidrs",
     **{name.replace("_", "-"): name for name in (*_OWN, *TOKEN_FIELDS)},
 }
-"""The parameters that have a path of their own, by its name."""
+"""Maps the last path segment to the parameter that the path reads and writes."""
 
 
 def role_paths() -> Sequence[PathSpec]:
-    """See the module."""
+    """Return the paths that manage roles."""
     return (
         *_ROLES.paths(),
         PathSpec(
             "role/{role_name}/role-id",
             {
-                Operation.READ: OperationSpec(_read_id, "Read the role id."),
-                Operation.UPDATE: OperationSpec(_write_id, "Set the role id.", {"role_id": _required(_ID)}),
+                Operation.READ: OperationSpec(_read_id, "Read the role ID."),
+                Operation.UPDATE: OperationSpec(_write_id, "Set the role ID.", {"role_id": _required(_ID)}),
             },
-            "The role id of a role.",
+            "Manage a role's role ID.",
             captures=ROLE_NAME,
             caseless=True,
         ),
@@ -99,11 +111,15 @@ def _one(path: str, name: str) -> PathSpec:
     return PathSpec(
         f"role/{{role_name}}/{path}",
         {
-            Operation.READ: OperationSpec(functools.partial(_read_one, name=name, member=member), f"Read {name}."),
-            Operation.UPDATE: OperationSpec(functools.partial(_write_one, name=name), f"Set {name}.", takes),
-            Operation.DELETE: OperationSpec(functools.partial(_reset_one, name=name), f"Set {name} back."),
+            Operation.READ: OperationSpec(
+                functools.partial(_read_one, name=name, member=member), f"Read the role's {name}."
+            ),
+            Operation.UPDATE: OperationSpec(functools.partial(_write_one, name=name), f"Set the role's {name}.", takes),
+            Operation.DELETE: OperationSpec(
+                functools.partial(_reset_one, name=name), f"Reset the role's {name} to its default."
+            ),
         },
-        f"{name} of a role.",
+        f"Manage a role's {name}.",
         captures=ROLE_NAME,
         caseless=True,
     )
@@ -126,7 +142,6 @@ def _shown(role: Role) -> dict[str, Any]:
 
 class _Roles(Records[Role]):
     async def made(self, ctx: HandlerContext, view: StorageView, before: Role | None) -> Made[Role]:
-        """See Records."""
         role, name = before, role_name(ctx)
         if role is None:
             role = Role(uuid=ctx.random_bytes(16).hex(), role_id=ctx.data["role_id"] or _drawn(ctx))
@@ -138,11 +153,9 @@ class _Roles(Records[Role]):
         return _changed(role, ctx.data), ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:  # noqa: ARG002
-        """See Records."""
         return _shown(record)
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002
-        """See Records."""
         view.delete(f"owner/{record.uuid}")
         view.delete((await hashes(view)).role_id(record.role_id))
         for hashed in await view.list(f"secret/{record.uuid}/id", limit=DROPPED_AT_ONCE_MAX):
@@ -151,9 +164,16 @@ class _Roles(Records[Role]):
 
 
 _ROLES = _Roles(
-    Role, "role", _FIELDS, at="role", one="role", many="roles", capture="role_name", creates=True,
-    about="A role; its secret ids go with it.",
-)  # fmt: skip
+    Role,
+    "role",
+    _FIELDS,
+    at="role",
+    one="role",
+    many="roles",
+    capture="role_name",
+    creates=True,
+    about="Manage an AppRole. Deleting a role also deletes its secret IDs.",
+)
 
 
 def _changed(role: Role, data: Mapping[str, Any]) -> Role:
@@ -163,13 +183,15 @@ def _changed(role: Role, data: Mapping[str, Any]) -> Role:
             given.setdefault(name, given.pop(older))
     if given.get("local_secret_ids"):
         raise InvalidArgument(
-            "secret ids are kept with their role, never locally: leave it out", field="local_secret_ids"
+            "local_secret_ids is not supported, because secret IDs are stored with their role: omit it",
+            field="local_secret_ids",
         )
     changes = {name: given[name] for name in _OWN if name in given and name != "local_secret_ids"}
     changed = msgspec.structs.replace(role, params=role.params.changed(given), **changes)
     if not changed.bind_secret_id and not (changed.secret_id_bound_cidrs or changed.params.token_bound_cidrs):
         raise InvalidArgument(
-            "a role without bind_secret_id needs networks: its role id alone would let anybody in who reads it",
+            "a role without bind_secret_id needs secret_id_bound_cidrs or token_bound_cidrs: otherwise anyone"
+            " who knows its role ID could log in",
             field="bind_secret_id",
         )
     return changed
@@ -190,11 +212,11 @@ async def _write_id(ctx: HandlerContext, view: StorageView) -> Response:
 async def _index(
     ctx: HandlerContext, view: StorageView, name: str, role: Role, role_id: str, earlier: str | None
 ) -> None:
-    """Have a role found by its role id, and no more by an earlier one."""
+    """Index a role by its role ID, and remove the index entry of its earlier role ID."""
     assert role.uuid
     hashed = await hashes(view, ctx.random_bytes)
     if await view.get(hashed.role_id(role_id)) is not None:
-        raise AlreadyExists("another role has this role id: choose another one")
+        raise AlreadyExists("another role has this role ID: choose a different one")
     view.put(hashed.role_id(role_id), name.encode())
     if earlier is not None:
         view.delete(hashed.role_id(earlier))
@@ -213,7 +235,7 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
     role = await known_role(ctx, view)
     given = [value for value in ctx.data.values() if value is not None]
     if len(given) != 1:
-        raise InvalidArgument(f"give {name}", field=name)
+        raise InvalidArgument(f"set {name}, under exactly one of its names", field=name)
     _ROLES.put(view, role_name(ctx), _changed(role, {name: given[0]}))
     return Response()
 

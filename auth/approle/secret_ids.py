@@ -1,4 +1,4 @@
-"""Secret ids: making them, and looking them up and destroying them, by themselves or by their accessors."""
+"""The paths that generate secret IDs, and look them up or destroy them by value or by accessor."""
 
 from __future__ import annotations
 
@@ -39,32 +39,34 @@ _SECRET_ID_BYTES_MAX = 512
 _CUSTOM_CHARS_ADVISED = 16
 
 _SHORT = (
-    f"a secret id of fewer than {_CUSTOM_CHARS_ADVISED} characters may be guessed, and guesses at secret ids lock "
-    "nobody out: choose a longer one"
+    f"a secret ID of fewer than {_CUSTOM_CHARS_ADVISED} characters may be guessed, and failed AppRole logins"
+    " cause no lockout: choose a longer one"
 )
 
 
 _NEW = {
-    "metadata": Metadata("Strings by name, shown with the token and in the audit log."),
-    "cidr_list": Networks("The networks that the secret id may be used from."),
-    "token_bound_cidrs": Networks("The networks that its tokens may be used from."),
-    "num_uses": Integer("How often it may be used; what the role says when not given.", maximum=2**31 - 1),
-    "ttl": Duration("How long it lives; what the role says when not given."),
+    "metadata": Metadata("String key-value pairs that are added to the token's metadata and appear in the audit log."),
+    "cidr_list": Networks("CIDR blocks from which the secret ID can be used."),
+    "token_bound_cidrs": Networks("CIDR blocks from which tokens issued with the secret ID can be used."),
+    "num_uses": Integer(
+        "Number of times that the secret ID can be used. Defaults to the role's secret_id_num_uses.", maximum=2**31 - 1
+    ),
+    "ttl": Duration("TTL of the secret ID. Defaults to the role's secret_id_ttl."),
 }
-_SECRET = Text("The secret id.", required=True, bytes_max=_SECRET_ID_BYTES_MAX, secret=True)
-_ACCESSOR = Text("Names the secret id.", required=True)
+_SECRET = Text("Value of the secret ID.", required=True, bytes_max=_SECRET_ID_BYTES_MAX, secret=True)
+_ACCESSOR = Text("Accessor of the secret ID.", required=True)
 
 
 def secret_id_paths() -> Sequence[PathSpec]:
-    """See the module."""
+    """Return the paths that manage secret IDs."""
     by_id, by_accessor = {"secret_id": _SECRET}, {"secret_id_accessor": _ACCESSOR}
     base = "role/{role_name}"
-    listing = OperationSpec(_list, "List the accessors of the secret ids.")
+    listing = OperationSpec(_list, "List the accessors of the role's secret IDs.")
     return (
         PathSpec(
             f"{base}/secret-id",
-            {Operation.LIST: listing, Operation.UPDATE: OperationSpec(_generate, "Make a secret id.", _NEW)},
-            "The secret ids of a role.",
+            {Operation.LIST: listing, Operation.UPDATE: OperationSpec(_generate, "Generate a secret ID.", _NEW)},
+            "Generate or list a role's secret IDs.",
             captures=ROLE_NAME,
             caseless=True,
         ),
@@ -72,25 +74,25 @@ def secret_id_paths() -> Sequence[PathSpec]:
             f"{base}/custom-secret-id",
             {
                 Operation.UPDATE: OperationSpec(
-                    _generate, "Make a secret id of your own.", {"secret_id": _SECRET, **_NEW}
+                    _generate, "Create a secret ID with a value that you choose.", {"secret_id": _SECRET, **_NEW}
                 )
             },
-            "A secret id that is not drawn.",
+            "Create a custom secret ID for a role.",
             captures=ROLE_NAME,
             caseless=True,
         ),
-        _asking(f"{base}/secret-id/lookup", OperationSpec(_lookup, "Read what is known of a secret id.", by_id)),
-        _asking(f"{base}/secret-id/destroy", OperationSpec(_destroy, "Destroy a secret id.", by_id), delete=True),
+        _asking(f"{base}/secret-id/lookup", OperationSpec(_lookup, "Read the properties of a secret ID.", by_id)),
+        _asking(f"{base}/secret-id/destroy", OperationSpec(_destroy, "Destroy a secret ID.", by_id), delete=True),
         _asking(
             f"{base}/secret-id-accessor/lookup",
-            OperationSpec(_lookup, "Read what is known of a secret id by its accessor.", by_accessor),
+            OperationSpec(_lookup, "Read the properties of a secret ID by its accessor.", by_accessor),
         ),
         _asking(
             f"{base}/secret-id-accessor/destroy",
-            OperationSpec(_destroy, "Destroy a secret id by its accessor.", by_accessor),
+            OperationSpec(_destroy, "Destroy a secret ID by its accessor.", by_accessor),
             delete=True,
         ),
-        _asking("tidy/secret-id", OperationSpec(_tidy, "Remove a page of what has ended.")),
+        _asking("tidy/secret-id", OperationSpec(_tidy, "Remove one page of expired and orphaned secret IDs.")),
     )
 
 
@@ -103,7 +105,7 @@ def _asking(pattern: str, operation: OperationSpec, *, delete: bool = False) -> 
 async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     role = await known_role(ctx, view)
     if not role.bind_secret_id:
-        raise FailedPrecondition("logins by this role need no secret id (bind_secret_id is false), so it has none")
+        raise FailedPrecondition("the role has bind_secret_id=false, so it has no secret IDs")
     uses = _within(ctx.data["num_uses"], role.secret_id_num_uses, "num_uses", "secret_id_num_uses")
     ttl = _within(ctx.data["ttl"], role.secret_id_ttl, "ttl", "secret_id_ttl")
     _check_within(ctx.data["cidr_list"], role.secret_id_bound_cidrs, "cidr_list", "secret_id_bound_cidrs")
@@ -114,7 +116,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     secret = custom or _drawn(ctx)
     hashed = await hashes(view, ctx.random_bytes)
     if custom and await load_secret_id(view, role, hashed.secret_id(secret)) is not None:
-        raise AlreadyExists("the role has this secret id already: destroy it first, or choose another one")
+        raise AlreadyExists("the role already has this secret ID: destroy it first, or choose a different one")
     made = SecretId(
         accessor=_drawn(ctx),
         created=ctx.now,
@@ -142,22 +144,23 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def _drawn(ctx: HandlerContext) -> str:
-    """122 random bits in the form of a UUID, as Vault's."""
+    """Generate a random UUID (122 random bits), as Vault does."""
     return str(UUID(bytes=ctx.random_bytes(16), version=4))
 
 
 def _within(asked: int | None, bound: int, name: str, of_role: str) -> int:
-    """What is asked for, within what the role allows; 0 stands for no limit."""
+    """Return the requested limit, or the role's by default. 0 means unlimited. Raises InvalidArgument above
+    the role's."""
     if asked is None:
         return bound
     if bound and (asked == 0 or asked > bound):
-        raise InvalidArgument(f"{name} is more than the role's {of_role}", field=name)
+        raise InvalidArgument(f"{name} exceeds the role's {of_role}", field=name)
     return asked
 
 
 def _check_within(asked: Sequence[str], bounds: Sequence[str], name: str, of_role: str) -> None:
     if bounds and not all(any(inside(cidr, bound) for bound in bounds) for cidr in asked):
-        raise InvalidArgument(f"{name} goes beyond the role's {of_role}", field=name)
+        raise InvalidArgument(f"{name} is not a subset of the role's {of_role}", field=name)
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
@@ -165,14 +168,14 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     found = [await load_secret_id(view, role, name) async for name in scan(view, f"secret/{role.uuid}/id")]
     accessors = sorted(secret.accessor for secret in found if secret is not None)
     if not accessors:
-        raise NotFound("the role has no secret ids")
+        raise NotFound("the role has no secret IDs")
     return Response(data={"keys": accessors})
 
 
 async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
     _, _, secret = await _named(ctx, view)
     if secret.ended(ctx.now):
-        raise NotFound("the role has no such secret id, or it has ended")
+        raise NotFound("the secret ID does not exist or has expired")
     return Response(
         data={
             "cidr_list": list(secret.cidrs),
@@ -195,7 +198,7 @@ async def _destroy(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _named(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, SecretId]:
-    """The secret id that is given, or whose accessor is. Raises NotFound."""
+    """Load the secret ID that the request names by value or by accessor. Raises NotFound."""
     role, hashed = await known_role(ctx, view), await hashes(view)
     if "secret_id" in ctx.data:
         found = hashed.secret_id(ctx.data["secret_id"])
@@ -204,10 +207,12 @@ async def _named(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, Sec
         found = "" if record is None else record.decode()
     secret = await load_secret_id(view, role, found) if found else None
     if secret is None:
-        raise NotFound("the role has no such secret id, or it has ended")
+        raise NotFound("the secret ID does not exist or has expired")
     return role, found, secret
 
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:
     removed, more = await tidy(view, ctx.now)
-    return Response(data={"removed": removed}, warnings=("there are more to look at: tidy again",) if more else ())
+    return Response(
+        data={"removed": removed}, warnings=("more secret IDs remain to be checked: tidy again",) if more else ()
+    )

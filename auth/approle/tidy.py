@@ -1,5 +1,7 @@
-"""Removing secret ids that have ended, and those of roles that are gone. They are refused all the same, but machines
-that are given one for each start leave millions behind."""
+"""Removes expired secret IDs and those of deleted roles.
+
+They are already unusable, but machines that get a new secret ID at every start leave millions behind.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +11,13 @@ from holdfast.auth.approle.records import Role, load_secret_id, remove
 from holdfast.core.plugin import StorageView
 
 PAGE = 200
-"""How many secret ids and roles one piece looks at."""
+"""How many secret IDs and roles one tidy step examines."""
 
 _PLACE = "tidied"
 
 
 async def tidy(view: StorageView, now: datetime) -> tuple[int, bool]:
-    """Look at the next PAGE, from where the piece before ended: (how many were removed, whether there are more to look
-    at)."""
+    """Tidy the next page. Returns the number of secret IDs removed, and whether more remain to be examined."""
     begun = await view.get(_PLACE)
     uuid, _, after = (begun or b"").decode().partition("/")
     uuid = uuid or await _role_after(view, "")
@@ -42,6 +43,6 @@ async def tidy(view: StorageView, now: datetime) -> tuple[int, bool]:
 
 
 async def _role_after(view: StorageView, uuid: str) -> str:
-    """The next role that has secret ids; empty at the end."""
+    """Return the UUID of the next role that has secret IDs, or "" at the end."""
     folders = await view.list("secret", after=f"{uuid}/" if uuid else "", limit=1)
     return folders[0].removesuffix("/") if folders else ""

@@ -1,4 +1,4 @@
-"""`aws`: who has an identity at AWS, an IAM principal or an EC2 instance, logs in with it."""
+"""The `aws` auth method, for IAM principals and EC2 instances."""
 
 from holdfast.auth.aws.engine import AwsMethod
 

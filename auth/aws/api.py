@@ -1,5 +1,7 @@
-"""What AWS knows of instances and principals, by boto3. Blocks. Goes to the endpoints of the configuration only, with
-its keys: neither is looked for elsewhere."""
+"""Looks up instances and principals with botocore. These functions block.
+
+Only the configured endpoints and credentials are used, never the SDK's default chain.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +23,9 @@ TIMEOUT_S = 5
 
 
 class Access(msgspec.Struct, frozen=True):
-    """To one service. region: what requests are signed for. assumed: another account's role, what it wants to be told,
-    and where it is assumed."""
+    """The endpoint and credentials for one service. region: the signing region. assumed: the role ARN, external ID and
+    STS endpoint for another account.
+    """
 
     service: str
     endpoint: str
@@ -36,8 +39,7 @@ class Access(msgspec.Struct, frozen=True):
 
 
 class Instance(msgspec.Struct, frozen=True):
-    """One that runs. account: whose it is. profile: the ARN of its IAM instance profile; empty without one. tags: what
-    others have noted at it."""
+    """A running EC2 instance. account: its owner. profile: the ARN of its instance profile, or empty."""
 
     id: str
     account: str
@@ -49,36 +51,38 @@ class Instance(msgspec.Struct, frozen=True):
 
 
 def instance(access: Access, instance_id: str) -> Instance:
-    """Raises Refused when there is none that runs, and Unavailable."""
+    """Look up a running instance. Raises Refused if there is none, or Unavailable."""
 
     def find(client: Any) -> Instance:
-        found = [(group["OwnerId"], one)
-                 for group in client.describe_instances(InstanceIds=[instance_id])["Reservations"]
-                 for one in group["Instances"]]  # fmt: skip
+        found = [
+            (group["OwnerId"], one)
+            for group in client.describe_instances(InstanceIds=[instance_id])["Reservations"]
+            for one in group["Instances"]
+        ]
         if len(found) != 1 or found[0][1]["State"]["Name"] != "running":
-            raise Refused("the instance does not run")
+            raise Refused("the instance is not running")
         account, one = found[0]
         profile = one.get("IamInstanceProfile") or {}
         vpc, subnet = one.get("VpcId", ""), one.get("SubnetId", "")
         tags = {tag["Key"]: tag["Value"] for tag in one.get("Tags") or ()}
         return Instance(one["InstanceId"], account, one.get("ImageId", ""), vpc, subnet, profile.get("Arn", ""), tags)
 
-    return _asked(access, find, "EC2 does not know the instance")
+    return _asked(access, find, "the instance does not exist in EC2")
 
 
 def role_of(access: Access, profile_arn: str) -> str:
-    """The ARN of the role in an instance profile. Raises Refused and Unavailable."""
+    """Return the ARN of the role in an instance profile. Raises Refused or Unavailable."""
     name = profile_arn.rpartition("/")[2]
 
     def find(client: Any) -> str:
         roles = client.get_instance_profile(InstanceProfileName=name)["InstanceProfile"]["Roles"]
         return str(roles[0]["Arn"]) if roles else ""
 
-    return _asked(access, find, "IAM does not know the instance profile")
+    return _asked(access, find, "the instance profile does not exist in IAM")
 
 
 def principal(access: Access, who: principals.Name) -> tuple[str, str]:
-    """The ARN, with its path, and the unique id of a user or a role. Raises Refused and Unavailable."""
+    """Return the full ARN and the unique ID of a user or role. Raises Refused or Unavailable."""
 
     def find(client: Any) -> tuple[str, str]:
         if who.kind == "user":
@@ -87,9 +91,11 @@ def principal(access: Access, who: principals.Name) -> tuple[str, str]:
         found = client.get_role(RoleName=who.name)["Role"]
         return found["Arn"], found["RoleId"]
 
-    arn, unique_id = _asked(access, find, f"IAM does not know the {who.kind}")
-    if principals.parse(arn).canonical != who.canonical:  # IAM looks for names in the account of the key
-        raise Refused(f"it is of account {who.account}, and access_key of another: see config/sts")
+    arn, unique_id = _asked(access, find, f"the {who.kind} does not exist in IAM")
+    if principals.parse(arn).canonical != who.canonical:  # IAM looks up names in the account of the credentials
+        raise Refused(
+            f"the principal belongs to account {who.account}, but access_key to another account: see config/sts"
+        )
     return arn, unique_id
 
 
@@ -101,10 +107,12 @@ def _asked(access: Access, find: Callable[[Any], T], unknown: str) -> T:
         if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 404):
             raise Refused(unknown) from None
         code = str(error.response.get("Error", {}).get("Code", ""))
-        said = code if re.fullmatch(r"[A-Za-z.]{1,64}", code) else "it says nothing that can be read"
-        raise Unavailable(f"{access.service} does not answer: {said}: see the keys in config/client") from None
+        said = code if re.fullmatch(r"[A-Za-z.]{1,64}", code) else "unknown error"
+        raise Unavailable(
+            f"{access.service} returned an error ({said}): check the credentials in config/client"
+        ) from None
     except (errors.BotoCoreError, KeyError) as error:
-        raise Unavailable(f"{access.service} cannot be asked: {describe_failure(error)}") from None
+        raise Unavailable(f"{access.service} cannot be reached: {describe_failure(error)}") from None
 
 
 @functools.lru_cache(maxsize=16)
@@ -116,12 +124,14 @@ def _client(access: Access) -> tuple[Any, Any]:
         from botocore.session import Session
     except ImportError:
         raise Unavailable(
-            "asking EC2 and IAM needs a library: pip install 'holdfast-secrets[aws]' on every node"
+            "EC2 and IAM lookups need an optional library: pip install 'holdfast-secrets[aws]' on every node"
         ) from None
     settings = Config(
-        connect_timeout=TIMEOUT_S, read_timeout=TIMEOUT_S, retries={"total_max_attempts": 1},
+        connect_timeout=TIMEOUT_S,
+        read_timeout=TIMEOUT_S,
+        retries={"total_max_attempts": 1},
         parameter_validation=False,
-    )  # fmt: skip
+    )
     session, key = Session(), Credentials(access.access_key, access.secret_key)
     create = functools.partial(session.create_client, region_name=access.region, config=settings)
     if access.assumed is not None:

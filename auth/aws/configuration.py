@@ -1,5 +1,6 @@
-"""What the method is configured with: where AWS is asked, whom documents are signed by, whose identity a login is,
-and how other accounts are asked about."""
+"""The configuration of the `aws` auth method: endpoints and credentials, AWS's public certificates, entity aliases and
+cross-account roles.
+"""
 
 from __future__ import annotations
 
@@ -30,42 +31,58 @@ from holdfast.proto.errors import InvalidArgument
 RECORDS_MAX = 100
 
 _CLIENT: Mapping[str, Field] = {
-    "sts_endpoint": Text("Where signed requests go, such as https://sts.eu-west-1.amazonaws.com.", default=None),
-    "sts_region": Text("Its region.", default=None),
-    "iam_server_id_header_value": Text("What requests must be signed for (X-Vault-AWS-IAM-Server-ID).", default=None),
-    "allowed_sts_header_values": Texts("Headers that may be signed beside the usual.", default=None),
-    "access_key": Text("Whose key asks about instances and principals.", default=None),
-    "secret_key": Text("The secret that goes with it.", default=None, secret=True),
-    "endpoint": Text("Where instances are known: EC2 in their region.", default=None),
-    "iam_endpoint": Text("Where users, roles and instance profiles are known: IAM.", default=None),
-    "use_sts_region_from_client": Boolean("Must be false: nodes go where the configuration says.", default=False),
+    "sts_endpoint": Text(
+        "URL of the STS endpoint that verifies signed requests, such as https://sts.eu-west-1.amazonaws.com.",
+        default=None,
+    ),
+    "sts_region": Text("Region of sts_endpoint.", default=None),
+    "iam_server_id_header_value": Text(
+        "Value that clients must sign in the X-Vault-AWS-IAM-Server-ID header.", default=None
+    ),
+    "allowed_sts_header_values": Texts("Additional headers that are allowed in signed STS requests.", default=None),
+    "access_key": Text("AWS access key ID for looking up instances and principals.", default=None),
+    "secret_key": Text("AWS secret access key that belongs to access_key.", default=None, secret=True),
+    "endpoint": Text("URL of the EC2 endpoint in the instances' region.", default=None),
+    "iam_endpoint": Text("URL of the IAM endpoint, for looking up users, roles and instance profiles.", default=None),
+    "use_sts_region_from_client": Boolean(
+        "Must be false: nodes contact only the configured sts_endpoint.", default=False
+    ),
 }
 _KEPT = ("account_id", "auth_type")
 
 _IDENTITY: Mapping[str, Field] = {
     "iam_alias": Text(
-        "Whose identity a login of a principal is.", default="role_id",
+        "Source of the entity alias for IAM logins.",
+        default="role_id",
         choices=("role_id", "unique_id", "canonical_arn", "full_arn"),
     ),
     "ec2_alias": Text(
-        "Whose identity a login of an instance is.", default="role_id", choices=("role_id", "instance_id", "image_id")
+        "Source of the entity alias for EC2 logins.", default="role_id", choices=("role_id", "instance_id", "image_id")
     ),
     "iam_metadata": Texts(
-        "What is kept with the identity of a principal, for policy templates.", default=_KEPT,
+        "Fields to copy to the entity alias metadata in IAM logins, for use in policy templates.",
+        default=_KEPT,
         choices=(
-            "default", *_KEPT, "canonical_arn", "client_arn", "client_user_id", "inferred_aws_region",
-            "inferred_entity_id", "inferred_entity_type",
+            "default",
+            *_KEPT,
+            "canonical_arn",
+            "client_arn",
+            "client_user_id",
+            "inferred_aws_region",
+            "inferred_entity_id",
+            "inferred_entity_type",
         ),
     ),
     "ec2_metadata": Texts(
-        "And with that of an instance.", default=_KEPT,
+        "Fields to copy to the entity alias metadata in EC2 logins, for use in policy templates.",
+        default=_KEPT,
         choices=("default", *_KEPT, "ami_id", "instance_id", "region"),
     ),
-}  # fmt: skip
+}
 
 
 class Client(Redacted, frozen=True, kw_only=True):
-    """See _CLIENT."""
+    """The record at config/client. `_CLIENT` describes the fields."""
 
     format: int = 1
     sts_endpoint: str = ""
@@ -78,18 +95,19 @@ class Client(Redacted, frozen=True, kw_only=True):
     iam_endpoint: str = ""
 
     def access(self, service: str, region: str = "") -> Access:
-        """To EC2 or IAM. Raises Refused where the configuration does not say how."""
+        """Return the endpoint and credentials for EC2 or IAM. Raises Refused if they are not configured."""
         name = "endpoint" if service == "ec2" else "iam_endpoint"
         where = getattr(self, name)
         if not (where and self.access_key and self.secret_key):
             raise Refused(
-                f"{service.upper()} has to be asked: write {name}, access_key and secret_key to config/client"
+                f"access to {service.upper()} is not configured: write {name}, access_key and secret_key to"
+                " config/client"
             )
         return Access(service, where, self.access_key, self.secret_key, region or self.sts_region or "us-east-1")
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """See _IDENTITY."""
+    """The record at config/identity. `_IDENTITY` describes the fields."""
 
     format: int = 1
     iam_alias: str = "role_id"
@@ -99,8 +117,9 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Certificate(msgspec.Struct, frozen=True, kw_only=True):
-    """What AWS signs the documents of some regions with, in PEM. type: which signatures it is for, as clients said;
-    each certificate is tried with either."""
+    """An AWS certificate that verifies instance identity documents. type: informational; every certificate is tried for
+    both signature types.
+    """
 
     format: int = 1
     pem: str
@@ -108,7 +127,7 @@ class Certificate(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
-    """How another account is asked about."""
+    """The role to assume for lookups in another account."""
 
     format: int = 1
     sts_role: str
@@ -118,7 +137,8 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 async def _client(ctx: HandlerContext, view: StorageView, before: Client | None) -> Client:  # noqa: ARG001
     if ctx.data["use_sts_region_from_client"]:
         raise InvalidArgument(
-            "use_sts_region_from_client must be false: write the sts_endpoint of a region", field="sts_endpoint"
+            "use_sts_region_from_client must be false: set sts_endpoint to a regional endpoint instead",
+            field="sts_endpoint",
         )
     given = {name: ctx.data[name] for name in _CLIENT if ctx.data[name] is not None}
     del given["use_sts_region_from_client"]
@@ -138,9 +158,11 @@ async def _identity(ctx: HandlerContext, view: StorageView, before: Identity | N
         )
 
     return Identity(
-        iam_alias=ctx.data["iam_alias"] or "role_id", ec2_alias=ctx.data["ec2_alias"] or "role_id",
-        iam_metadata=kept("iam_metadata"), ec2_metadata=kept("ec2_metadata"),
-    )  # fmt: skip
+        iam_alias=ctx.data["iam_alias"] or "role_id",
+        ec2_alias=ctx.data["ec2_alias"] or "role_id",
+        iam_metadata=kept("iam_metadata"),
+        ec2_metadata=kept("ec2_metadata"),
+    )
 
 
 def _shown(config: Any) -> dict[str, Any]:
@@ -152,14 +174,20 @@ def _shown(config: Any) -> dict[str, Any]:
 
 
 CLIENT = Settings(
-    Client, _CLIENT, _client, _shown, help="Where AWS is asked, and as whom.", path="config/client", deletes=True
+    Client,
+    _CLIENT,
+    _client,
+    _shown,
+    help="Configure the AWS endpoints and credentials.",
+    path="config/client",
+    deletes=True,
 )
 IDENTITY = Settings(
     Identity,
     _IDENTITY,
     _identity,
     _shown,
-    help="Whose identity logins are.",
+    help="Configure the entity aliases and their metadata.",
     path="config/identity",
     default=Identity(),
     stays=_shown,
@@ -167,7 +195,7 @@ IDENTITY = Settings(
 
 
 def paths() -> Sequence[PathSpec]:
-    """See Engine."""
+    """Return the configuration paths."""
     return (
         CLIENT.spec(),
         IDENTITY.spec(),
@@ -177,19 +205,19 @@ def paths() -> Sequence[PathSpec]:
 
 
 async def certificates(view: StorageView) -> Sequence[str]:
-    """All of them, in PEM."""
+    """Return all configured AWS certificates, in PEM."""
     found = [await _CERTIFICATES.load(view, name) for name in await _CERTIFICATES.names(view)]
     return [one.pem for one in found if one is not None]
 
 
 async def access(view: StorageView, service: str, account: str, region: str = "") -> Access:
-    """To EC2 or IAM, in an account. Raises Refused where the configuration does not say how."""
+    """Return the endpoint and credentials for EC2 or IAM in an account. Raises Refused if they are not configured."""
     config = await CLIENT.find(view) or Client()
     own, other = config.access(service, region), await _ACCOUNTS.load(view, account)
     if other is None:
         return own
     if not config.sts_endpoint:
-        raise Refused("the account has a role in config/sts: write sts_endpoint to config/client")
+        raise Refused("the account's role in config/sts cannot be assumed: write sts_endpoint to config/client")
     return msgspec.structs.replace(own, assumed=(other.sts_role, other.external_id, config.sts_endpoint))
 
 
@@ -200,48 +228,63 @@ class _Certificates(Records[Certificate]):
         view: StorageView,  # noqa: ARG002
         before: Certificate | None,  # noqa: ARG002
     ) -> Made[Certificate]:
-        """See Records."""
         pem = ctx.data["aws_public_cert"]
         try:
             if "-----BEGIN" not in pem:
                 pem = base64.b64decode("".join(pem.split()), validate=True).decode()
             x509.load_pem_x509_certificate(pem.encode())
         except ValueError:
-            raise InvalidArgument("aws_public_cert holds no certificate in PEM", field="aws_public_cert") from None
+            raise InvalidArgument(
+                "aws_public_cert contains no PEM-encoded certificate", field="aws_public_cert"
+            ) from None
         return Certificate(pem=pem, type=ctx.data["type"] or "pkcs7"), ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Certificate) -> dict[str, Any]:  # noqa: ARG002
-        """See Records."""
         return {"aws_public_cert": record.pem, "type": record.type}
 
 
 class _Accounts(Records[Account]):
     async def made(self, ctx: HandlerContext, view: StorageView, before: Account | None) -> Made[Account]:  # noqa: ARG002
-        """See Records."""
         if f"::{ctx.fields['name']}:role/" not in ctx.data["sts_role"]:
             raise InvalidArgument("sts_role must be the ARN of a role in this account", field="sts_role")
         return Account(**ctx.data), ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Account) -> dict[str, Any]:  # noqa: ARG002
-        """See Records."""
         return {"sts_role": record.sts_role, "external_id": record.external_id}
 
 
 _CERTIFICATES = _Certificates(
-    Certificate, "certificates",
+    Certificate,
+    "certificates",
     {
-        "aws_public_cert": Text("The certificate, in PEM or that in base64.", required=True, bytes_max=16 * 1024),
-        "type": Text("Which signatures it is for.", choices=("pkcs7", "identity"), default="pkcs7"),
+        "aws_public_cert": Text(
+            "AWS public certificate, in PEM or base64-encoded PEM.", required=True, bytes_max=16 * 1024
+        ),
+        "type": Text(
+            "Type of signature that the certificate verifies.", choices=("pkcs7", "identity"), default="pkcs7"
+        ),
     },
-    at="config/certificate", lists=("config/certificates",), one="certificate", many="certificates", exact=True,
-    count_max=RECORDS_MAX, about="What AWS signs the documents of some regions with.",
-)  # fmt: skip
+    at="config/certificate",
+    lists=("config/certificates",),
+    one="certificate",
+    many="certificates",
+    exact=True,
+    count_max=RECORDS_MAX,
+    about="Manage an AWS public certificate that verifies instance identity documents.",
+)
 _ACCOUNTS = _Accounts(
-    Account, "accounts",
+    Account,
+    "accounts",
     {
-        "sts_role": Text("The ARN of a role there that the key in config/client may assume.", required=True),
-        "external_id": Text("What that role wants to be told."),
+        "sts_role": Text(
+            "ARN of a role in the account that the credentials in config/client can assume.", required=True
+        ),
+        "external_id": Text("External ID to send when assuming the role."),
     },
-    at="config/sts", one="account", many="accounts", exact=True, count_max=RECORDS_MAX,
-    about="Another account, in which instances and principals are asked about.",
-)  # fmt: skip
+    at="config/sts",
+    one="account",
+    many="accounts",
+    exact=True,
+    count_max=RECORDS_MAX,
+    about="Manage the role that is assumed to look up instances and principals in another AWS account.",
+)

@@ -1,4 +1,4 @@
-"""What an EC2 instance can show of itself: a document that AWS has signed."""
+"""Verifies EC2 instance identity documents."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from holdfast.auth.common.rejections import Refused
 
 
 class Document(msgspec.Struct, frozen=True, rename="camel"):
-    """What it says. pending_time: when the instance was started."""
+    """An instance identity document. pending_time: when the instance was last started."""
 
     instance_id: str
     account_id: str
@@ -28,9 +28,9 @@ class Document(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def verified(data: Mapping[str, Any], certificates: Sequence[str]) -> Document:
-    """The document in a login's members, which the key of one of some certificates (PEM) has signed. Raises Refused."""
+    """Verify the document in a login's parameters against AWS's PEM certificates, and return it. Raises Refused."""
     if not certificates:
-        raise Refused("there are no certificates of AWS: write those of your regions to config/certificate")
+        raise Refused("no AWS certificates are configured: write those of your regions to config/certificate")
     try:
         if data["pkcs7"]:
             shown = signed_message.read(_decoded(data["pkcs7"]))
@@ -38,13 +38,13 @@ def verified(data: Mapping[str, Any], certificates: Sequence[str]) -> Document:
             said = _decoded(data["identity"])
             shown = signed_message.Signed(said, said, _decoded(data["signature"]), hashes.SHA256())
     except ValueError as error:
-        raise Refused(f"the document or its signature cannot be read: {error}") from None
+        raise Refused(f"the identity document or its signature is malformed: {error}") from None
     if not any(_has_signed(pem, shown) for pem in certificates):
-        raise Refused("no certificate in config/certificate has signed the document")
+        raise Refused("no certificate in config/certificate verifies the identity document")
     try:
         found = msgspec.convert(json.loads(shown.content), Document)
     except (ValueError, RecursionError, msgspec.ValidationError):
-        raise Refused("the document cannot be read") from None
+        raise Refused("the identity document is malformed") from None
     return found
 
 
@@ -57,7 +57,7 @@ def _has_signed(pem: str, shown: signed_message.Signed) -> bool:
     try:
         if isinstance(key, rsa.RSAPublicKey) and isinstance(shown.algorithm, hashes.SHA256):
             key.verify(shown.signature, shown.covered, padding.PKCS1v15(), shown.algorithm)
-        elif isinstance(key, dsa.DSAPublicKey):  # AWS's older ones, with SHA-1
+        elif isinstance(key, dsa.DSAPublicKey):  # AWS's older certificates, with SHA-1
             key.verify(shown.signature, shown.covered, shown.algorithm)
         else:
             return False

@@ -1,5 +1,7 @@
-"""Which instances have logged in: a document proves what an instance is, not who shows it. So the first one that shows
-it gets a nonce, or chooses one, and whoever comes later must know that.
+"""The identity access list, which records the instances that have logged in.
+
+Anyone who has read an identity document can replay it. So the first login sets a nonce, which later logins must
+present.
 
 instances/<id>   `Seen`, at `identity-accesslist/<id>`
 """
@@ -26,8 +28,11 @@ SWEPT_AT_ONCE = 500
 
 
 class Seen(Redacted, frozen=True, kw_only=True):
-    """An instance that has logged in. nonce: its SHA-256. pending_time: of the newest document. ends: when it is
-    forgotten, a Unix time. closed: whether it may log in no more."""
+    """An entry of the access list.
+
+    nonce: the nonce's SHA-256. pending_time: from the newest document. ends: when the entry expires, in Unix seconds.
+    closed: whether reauthentication is disallowed.
+    """
 
     format: int = 1
     role: str
@@ -40,58 +45,77 @@ class Seen(Redacted, frozen=True, kw_only=True):
 
 
 def paths() -> Sequence[PathSpec]:
-    """See Engine."""
+    """Return the paths of the access list."""
     return (
         PathSpec(
             "identity-accesslist",
             {Operation.LIST: OperationSpec(_list, "List the instances that have logged in.", PAGING)},
-            "Instances that have logged in.",
+            "List the EC2 instances in the identity access list.",
         ),
         PathSpec(
             "identity-accesslist/{instance_id}",
             {
-                Operation.READ: OperationSpec(_read, "Read what is known of an instance."),
-                Operation.DELETE: OperationSpec(_delete, "Forget an instance, so that it may log in as if new."),
+                Operation.READ: OperationSpec(_read, "Read an instance's entry in the identity access list."),
+                Operation.DELETE: OperationSpec(
+                    _delete, "Delete an instance's entry, so that it can log in without its nonce."
+                ),
             },
-            "An instance that has logged in.",
-            captures={"instance_id": "The instance's id."},
+            "Manage an EC2 instance's entry in the identity access list.",
+            captures={"instance_id": "ID of the EC2 instance."},
         ),
     )
 
 
 async def known(view: StorageView, instance_id: str) -> Seen | None:
-    """What is known of an instance."""
+    """Load an instance's entry."""
     return await find(view, f"instances/{instance_id}", Seen)
 
 
 async def admit(
-    view: StorageView, document: Document, role: str, given: str | None, now: datetime, *,
-    once: bool, moves: bool, lives_s: int, random_bytes: Callable[[int], bytes],
-) -> str:  # fmt: skip
-    """Note that an instance logs in; its nonce, where this made one. given: its nonce; "" for no second login, None to
-    be given one. once: whether there is no second login anyway. moves: whether an instance that was stopped and started
-    may have lost its nonce. Raises Refused."""
+    view: StorageView,
+    document: Document,
+    role: str,
+    given: str | None,
+    now: datetime,
+    *,
+    once: bool,
+    moves: bool,
+    lives_s: int,
+    random_bytes: Callable[[int], bytes],
+) -> str:
+    """Record an instance's login, and return the nonce if one was generated. Raises Refused.
+
+    given: the client's nonce, "" to disallow reauthentication, or None to generate a nonce.
+    once: whether the role disallows reauthentication. moves: whether a restarted instance may log in without its nonce.
+    """
     before, nonce = await known(view, document.instance_id), given or ""
     if before is not None:
         if before.closed:
-            raise Refused("the instance has logged in, and may not again: see identity-accesslist")
+            raise Refused(
+                "the instance has already logged in, and reauthentication is disallowed: see identity-accesslist"
+            )
         newer = _time(document.pending_time) > _time(before.pending_time)
         if not hmac.compare_digest(_hash(nonce), before.nonce) and not (moves and newer):
-            raise Refused("the instance has logged in with another nonce: see identity-accesslist")
+            raise Refused("the instance has already logged in with another nonce: see identity-accesslist")
         if _time(document.pending_time) < _time(before.pending_time):
-            raise Refused("the document is older than the one of the last login")
+            raise Refused("the identity document is older than that of the last login")
     made = random_bytes(16).hex() if given is None else ""
     at = int(now.timestamp())
     seen = Seen(
-        role=role, nonce=_hash(made or nonce), pending_time=document.pending_time, updated=at, ends=at + lives_s,
-        created=at if before is None else before.created, closed=once or given == "",
-    )  # fmt: skip
+        role=role,
+        nonce=_hash(made or nonce),
+        pending_time=document.pending_time,
+        updated=at,
+        ends=at + lives_s,
+        created=at if before is None else before.created,
+        closed=once or given == "",
+    )
     view.put(f"instances/{document.instance_id}", msgspec.msgpack.encode(seen))
     return "" if seen.closed else made
 
 
 async def sweep(context: PeriodicContext, view: StorageView, after: str) -> str:
-    """Forget a page of instances whose tokens have ended. Returns where to go on; "" at the end."""
+    """Delete the expired entries in one page. Returns the cursor of the next page, or "" at the end."""
     names = await view.list("instances", after=after, limit=SWEPT_AT_ONCE)
     for name in names:
         seen = await known(view, name)
@@ -108,7 +132,7 @@ def _time(text: str) -> datetime:
     try:
         found = datetime.fromisoformat(text)
     except ValueError:
-        raise Refused("the document does not say when the instance was started") from None
+        raise Refused("the identity document has no valid pendingTime") from None
     return found if found.tzinfo else found.replace(tzinfo=UTC)
 
 
@@ -120,7 +144,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     seen = await known(view, ctx.fields["instance_id"])
     if seen is None:
-        raise NotFound("no such instance has logged in")
+        raise NotFound("the instance is not in the identity access list")
     times = {"creation_time": seen.created, "last_updated_time": seen.updated, "expiration_time": seen.ends}
     shown = {name: rfc3339(datetime.fromtimestamp(at, UTC)) for name, at in times.items()}
     said = {"role": seen.role, "pending_time": seen.pending_time, "disallow_reauthentication": seen.closed}

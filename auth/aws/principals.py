@@ -1,4 +1,4 @@
-"""Names of AWS (ARNs) and whether a role is bound to them. Pure."""
+"""Parses the ARNs of IAM principals and matches them against a role's patterns."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ _FORM = re.compile(r"arn:([a-z-]+):(?:iam|sts):[a-z0-9-]*:([0-9]{12}):(user|role
 
 
 class Name(msgspec.Struct, frozen=True):
-    """Of a principal. kind: user, role or assumed-role. session: of an assumed role; on EC2 the instance's id."""
+    """A principal's parsed ARN. kind: user, role or assumed-role. session: an assumed role's session name, which on EC2
+    is the instance ID.
+    """
 
     partition: str
     account: str
@@ -23,16 +25,16 @@ class Name(msgspec.Struct, frozen=True):
 
     @property
     def canonical(self) -> str:
-        """As people know it: without a path, and an assumed role as the role."""
+        """The canonical ARN: without a path, and with an assumed role replaced by the role."""
         kind = "role" if self.kind == "assumed-role" else self.kind
         return f"arn:{self.partition}:iam::{self.account}:{kind}/{self.name}"
 
 
 def parse(arn: str) -> Name:
-    """Raises Refused for what can have no role here, such as the account itself."""
+    """Parse an ARN. Raises Refused unless it is a user's or a role's; the account root, for example, is rejected."""
     found = _FORM.fullmatch(arn)
     if found is None:
-        raise Refused("it is neither an IAM user nor a role")
+        raise Refused("the principal is neither an IAM user nor a role")
     partition, account, kind, rest = found.groups()
     if kind == "assumed-role":
         name, _, session = rest.partition("/")
@@ -41,16 +43,16 @@ def parse(arn: str) -> Name:
 
 
 def bound(arn: str, patterns: Collection[str]) -> bool:
-    """Whether an ARN is one of some. A * counts at the end only, for a path may hold one."""
+    """Return whether an ARN matches a pattern. Only a trailing * is a wildcard, because a path may contain one."""
     return any(arn.startswith(one[:-1]) if one.endswith("*") else arn == one for one in patterns)
 
 
 def in_any_account(pattern: str) -> bool:
-    """Whether a pattern leaves open whose the principals are that it takes."""
+    """Return whether a pattern matches principals of more than one account."""
     return pattern.endswith("*") and re.match("arn:[a-z-]+:iam::[0-9]{12}:", pattern) is None
 
 
 def needs_path(who: Name, patterns: Collection[str]) -> bool:
-    """Whether a pattern asks for the path of an assumed role, which its name leaves out."""
+    """Return whether matching needs the role's path, which an assumed role's ARN omits."""
     roles = who.canonical.removesuffix(who.name)
     return any(one.endswith("*") and one.startswith(roles) and one != f"{roles}*" for one in patterns)

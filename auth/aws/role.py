@@ -1,5 +1,4 @@
-"""What a role says: which principals or instances it is for, and what their tokens are like. Names and meanings are
-Vault's. Pure."""
+"""The role of the `aws` auth method: its constraints on principals and instances. The parameters are Vault's."""
 
 from __future__ import annotations
 
@@ -13,38 +12,56 @@ from holdfast.proto.errors import InvalidArgument
 
 
 def _one_of(what: str) -> Texts:
-    return Texts(f"{what}, one of these.", default=None)
+    return Texts(f"Accepted {what}.", default=None)
 
 
 ROLE: Mapping[str, Field] = {
-    "auth_type": Text("iam: principals; ec2: instances.", choices=("iam", "ec2"), default=None),
-    "bound_iam_principal_arn": _one_of("The ARN of the user or role, with or without its path; * at the end for any"),
-    "resolve_aws_unique_ids": Boolean("Whether an ARN stands for who has it now, and not for a later one."),
-    "bound_account_id": _one_of("The account"),
-    "bound_region": _one_of("The region of the instance"),
-    "bound_ami_id": _one_of("Its image"),
-    "bound_vpc_id": _one_of("Its network"),
-    "bound_subnet_id": _one_of("Its subnet"),
-    "bound_iam_instance_profile_arn": _one_of("The ARN of its instance profile; * at the end for any"),
-    "bound_iam_role_arn": _one_of("The ARN of the role in that; * at the end for any"),
-    "bound_ec2_instance_id": _one_of("The instance itself"),
-    "inferred_entity_type": Text(
-        "ec2_instance: a principal is the instance that its session names.", choices=("ec2_instance",), default=None
+    "auth_type": Text(
+        "Type of login: iam for IAM principals, or ec2 for instance identity documents.",
+        choices=("iam", "ec2"),
+        default=None,
     ),
-    "inferred_aws_region": Text("Where that instance is.", default=None),
-    "disallow_reauthentication": Boolean("Whether an instance logs in once only."),
-    "allow_instance_migration": Boolean("Whether one that was stopped and started may have lost its nonce."),
-    "role_tag": Text("The key of a tag that each instance must have, made at role/NAME/tag.", default=None),
+    "bound_iam_principal_arn": _one_of(
+        "ARNs of IAM users or roles, with or without their path; a trailing * is a wildcard"
+    ),
+    "resolve_aws_unique_ids": Boolean(
+        "Bind each ARN to the unique ID of its current principal, so that a later principal with the same name is"
+        " rejected."
+    ),
+    "bound_account_id": _one_of("AWS account IDs"),
+    "bound_region": _one_of("regions of the EC2 instance"),
+    "bound_ami_id": _one_of("AMI IDs of the EC2 instance"),
+    "bound_vpc_id": _one_of("VPC IDs of the EC2 instance"),
+    "bound_subnet_id": _one_of("subnet IDs of the EC2 instance"),
+    "bound_iam_instance_profile_arn": _one_of("ARNs of the instance profile; a trailing * is a wildcard"),
+    "bound_iam_role_arn": _one_of("ARNs of the IAM role in the instance profile; a trailing * is a wildcard"),
+    "bound_ec2_instance_id": _one_of("EC2 instance IDs"),
+    "inferred_entity_type": Text(
+        "Set to ec2_instance to treat an IAM principal as the EC2 instance in its session name.",
+        choices=("ec2_instance",),
+        default=None,
+    ),
+    "inferred_aws_region": Text("Region in which to look up the inferred EC2 instance.", default=None),
+    "disallow_reauthentication": Boolean("Allow each instance to log in only once."),
+    "allow_instance_migration": Boolean("Allow an instance that was stopped and started to log in without its nonce."),
+    "role_tag": Text("Key of the EC2 tag that must hold a role tag, which role/NAME/tag creates.", default=None),
 }
 _OF_INSTANCES = (
-    "bound_region", "bound_ami_id", "bound_vpc_id", "bound_subnet_id", "bound_iam_instance_profile_arn",
-    "bound_iam_role_arn", "bound_ec2_instance_id",
-)  # fmt: skip
+    "bound_region",
+    "bound_ami_id",
+    "bound_vpc_id",
+    "bound_subnet_id",
+    "bound_iam_instance_profile_arn",
+    "bound_iam_role_arn",
+    "bound_ec2_instance_id",
+)
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """See ROLE. role_id: stands for it in identities. bound_ids: of the principals that are bound to it. tag_key: signs
-    its tags."""
+    """A role. `ROLE` describes the fields.
+
+    role_id: the default entity alias. bound_ids: the unique IDs of the bound principals. tag_key: signs role tags.
+    """
 
     auth_type: str = "iam"
     role_id: str = ""
@@ -68,32 +85,34 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 def whole(patterns: Sequence[str]) -> Sequence[str]:
-    """ARNs that are no patterns."""
+    """Return the ARNs that have no wildcard."""
     return [one for one in patterns if not one.endswith("*")]
 
 
 def check_role(role: Role) -> Sequence[str]:
-    """Raise InvalidArgument for a role that cannot be, or would take everybody."""
+    """Raise InvalidArgument for a role that is inconsistent or would accept any AWS account."""
     inferred = bool(role.inferred_entity_type)
     if inferred != bool(role.inferred_aws_region) or (inferred and role.auth_type != "iam"):
         raise InvalidArgument(
-            "inferred_entity_type goes with inferred_aws_region and auth_type=iam", field="inferred_entity_type"
+            "inferred_entity_type and inferred_aws_region must be set together, and require auth_type=iam",
+            field="inferred_entity_type",
         )
     if role.auth_type == "iam" and not inferred:
         for member in _OF_INSTANCES:
             if getattr(role, member):
                 raise InvalidArgument(
-                    f"{member} is for instances: set auth_type=ec2, or inferred_entity_type=ec2_instance", field=member
+                    f"{member} applies only to instances: set auth_type=ec2, or inferred_entity_type=ec2_instance",
+                    field=member,
                 )
     if role.role_tag and role.auth_type != "ec2":
-        raise InvalidArgument("role_tag is for instances: set auth_type=ec2", field="role_tag")
+        raise InvalidArgument("role_tag applies only to instances: set auth_type=ec2", field="role_tag")
     if role.auth_type == "ec2" and role.bound_iam_principal_arn:
-        raise InvalidArgument("bound_iam_principal_arn is for auth_type=iam", field="bound_iam_principal_arn")
+        raise InvalidArgument("bound_iam_principal_arn requires auth_type=iam", field="bound_iam_principal_arn")
     arns = role.bound_iam_principal_arn
     anybody = not arns or any(principals.in_any_account(one) for one in arns)
     if anybody and not any(getattr(role, name) for name in ROLE if name in _OF_INSTANCES or name == "bound_account_id"):
         raise InvalidArgument(
-            "the role would take everybody at AWS: bind it to principals, an account, or an image",
+            "the role would accept any AWS identity: bind it to principals, an account or an AMI",
             field="bound_iam_principal_arn" if role.auth_type == "iam" else "bound_account_id",
         )
     for arn in whole(role.bound_iam_principal_arn):
@@ -101,7 +120,8 @@ def check_role(role: Role) -> Sequence[str]:
             principals.parse(arn)
         except Refused:
             raise InvalidArgument(
-                "bound_iam_principal_arn must hold ARNs of users and roles, such as arn:aws:iam::123456789012:role/web",
+                "bound_iam_principal_arn must contain ARNs of users or roles, such as"
+                " arn:aws:iam::123456789012:role/web",
                 field="bound_iam_principal_arn",
             ) from None
     return ()

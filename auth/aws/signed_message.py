@@ -1,4 +1,4 @@
-"""Reads PKCS#7 messages (CMS, RFC 5652) that hold what they sign. AWS's are in BER, with lengths left open."""
+"""Parses PKCS#7 signed data (CMS, RFC 5652) with embedded content. AWS encodes it in BER with indefinite lengths."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _DIGESTS = {bytes.fromhex("2b0e03021a"): hashes.SHA1, bytes.fromhex("60864801650
 
 
 class Signed(NamedTuple):
-    """content: what it holds. covered: what the signature is of, which the content's digest is part of."""
+    """A signed message. covered: the signed bytes, which are the content or include its digest."""
 
     content: bytes
     covered: bytes
@@ -32,20 +32,20 @@ class _Part(NamedTuple):
 
 
 def read(message: bytes) -> Signed:
-    """What a message with one signature says. Nothing is checked but the digest of its content. Raises ValueError."""
+    """Parse a message with one signer. Checks the content's digest, but not the signature. Raises ValueError."""
     try:
         found, end = _part(message, 0, 0)
         if end != len(message):
-            raise ValueError("something follows the message")
+            raise ValueError("the PKCS#7 message has trailing data")
         return _signed(found)
     except (IndexError, KeyError):
-        raise ValueError("the message is cut off, or signed in another way") from None
+        raise ValueError("the PKCS#7 message is truncated, or uses an unsupported algorithm") from None
 
 
 def _signed(message: _Part) -> Signed:
     kind, (data,) = message.parts[0], message.parts[1].parts
     if kind.value != _SIGNED_DATA:
-        raise ValueError("it is no signed message")
+        raise ValueError("the PKCS#7 message is not signed data")
     (held,) = data.parts[2].parts[1].parts
     content = _octets(held)
     (signer,) = data.parts[-1].parts
@@ -57,28 +57,28 @@ def _signed(message: _Part) -> Signed:
     digest.update(content)
     said = {one.parts[0].value: one.parts[1].parts for one in attributes.parts}
     if [one.value for one in said[_MESSAGE_DIGEST]] != [digest.finalize()]:
-        raise ValueError("the content is not what was signed")
+        raise ValueError("the content does not match the signed digest")
     return Signed(content, bytes([_SET]) + attributes.encoded[1:], _octets(signer.parts[5]), algorithm)
 
 
 def _octets(part: _Part) -> bytes:
     if part.tag & ~_CONSTRUCTED != _OCTETS:
-        raise ValueError("the message has another form")
+        raise ValueError("the PKCS#7 message has an unsupported structure")
     return b"".join(one.value for one in part.parts) if part.parts else part.value
 
 
 def _part(data: bytes, begins: int, depth: int) -> tuple[_Part, int]:
-    """What begins at a place, and where it ends."""
+    """Parse the BER element at an offset. Returns the element and the offset of its end."""
     tag, length, at = data[begins], data[begins + 1], begins + 2
     if depth > _DEPTH_MAX or tag & _LONG_TAG == _LONG_TAG or (length == _OPEN and not tag & _CONSTRUCTED):
-        raise ValueError("the message has another form")
+        raise ValueError("the PKCS#7 message has an unsupported structure")
     if length > _OPEN:
         at += length - _OPEN
         length = int.from_bytes(data[begins + 2 : at])
     is_open = data[begins + 1] == _OPEN
     ends = len(data) if is_open else at + length
     if ends > len(data):
-        raise ValueError("the message is cut off")
+        raise ValueError("the PKCS#7 message is truncated")
     if not tag & _CONSTRUCTED:
         return _Part(tag, data[begins:ends], data[at:ends], ()), ends
     parts = []
@@ -88,5 +88,5 @@ def _part(data: bytes, begins: int, depth: int) -> tuple[_Part, int]:
     if is_open:
         at = ends = at + 2
     if at != ends:
-        raise ValueError("the message has another form")
+        raise ValueError("the PKCS#7 message has an unsupported structure")
     return _Part(tag, data[begins:ends], b"", parts), ends

@@ -1,8 +1,7 @@
-"""A request that a client has signed for AWS's security token service (STS) and does not send: whoever sends it on
-learns from the answer who has signed it.
+"""Validates a client's signed sts:GetCallerIdentity request and forwards it to STS, whose response identifies the
+signer.
 
-It is checked to ask for nothing but that, and to be made for this place, before it goes to the endpoint that the
-configuration names, and to no other.
+The request must ask for nothing else and must be signed for this server. It is sent only to the configured endpoint.
 """
 
 from __future__ import annotations
@@ -24,13 +23,22 @@ from holdfast.core.plugin import Redacted
 SERVER_ID = "x-vault-aws-iam-server-id"
 
 VALID = timedelta(minutes=15)
-"""How far the time of a signature may be from now, as at AWS."""
+"""The allowed difference between a signature's time and now, as at AWS."""
 
 _KNOWN = frozenset(
-    ("accept", "content-length", "content-type", "host", "user-agent", "x-amz-content-sha256", "x-amz-date",
-     "x-amz-security-token", SERVER_ID)
-)  # fmt: skip
-"""The headers that are sent on; another one could ask for something else, or for more than one thing."""
+    (
+        "accept",
+        "content-length",
+        "content-type",
+        "host",
+        "user-agent",
+        "x-amz-content-sha256",
+        "x-amz-date",
+        "x-amz-security-token",
+        SERVER_ID,
+    )
+)
+"""The headers that are forwarded. Others could change the action or add a second one."""
 
 _OF_STS = re.compile(r"sts(-fips)?(\.[a-z0-9-]+)?\.amazonaws\.com(\.cn)?")
 _SIGNED = re.compile(
@@ -41,7 +49,7 @@ _SAID = re.compile(r"<(Arn|UserId|Account)>([^<]{1,2048})</")
 
 
 class Signed(Redacted, frozen=True):
-    """A request that may be sent on. headers: those that the signature covers, and itself."""
+    """A validated request. headers: the signed headers and Authorization."""
 
     host: str
     body: bytes
@@ -49,7 +57,7 @@ class Signed(Redacted, frozen=True):
 
 
 class Principal(msgspec.Struct, frozen=True):
-    """Who has signed, as AWS says. user_id: what stays when a name is given to another one."""
+    """The signer, according to STS. user_id: the unique ID, which differs if the name is reused."""
 
     arn: str
     user_id: str
@@ -57,44 +65,45 @@ class Principal(msgspec.Struct, frozen=True):
 
 
 def read(data: Mapping[str, Any], endpoint: str, server_id: str, allowed: Collection[str], now: datetime) -> Signed:
-    """The request in a login's members. server_id: what it must be signed for; allowed: more headers.
-    Raises Refused."""
+    """Parse and validate the request in a login's parameters. Raises Refused.
+
+    server_id: the required value of the server ID header. allowed: additional signed headers.
+    """
     try:
         url = urlsplit(_decoded(data["iam_request_url"]).decode())
         body = _decoded(data["iam_request_body"])
         headers = _headers(data["iam_request_headers"])
     except (ValueError, TypeError, AttributeError, RecursionError):
-        raise Refused("the request in it cannot be read") from None
+        raise Refused("the signed request is malformed") from None
     if data["iam_http_request_method"].upper() != "POST" or url.path not in ("", "/") or url.query or url.fragment:
-        raise Refused("the request in it is not a POST of / without a query")
+        raise Refused("the signed request is not a POST of / without a query")
     if not _asks_who(body):
-        raise Refused("the request in it asks for something else than GetCallerIdentity")
+        raise Refused("the signed request is not a plain GetCallerIdentity call")
     own = urlsplit(endpoint).netloc.lower()
     host = headers.get("host", url.netloc).lower()
     if host != url.netloc.lower() or not (host == own or _OF_STS.fullmatch(host)):
-        raise Refused("the request in it is signed for another host than STS")
+        raise Refused("the request is signed for a host other than STS")
     authorization = _SIGNED.fullmatch(headers.get("authorization", ""))
     if authorization is None:
-        raise Refused("the request in it is not signed for STS (AWS4-HMAC-SHA256, in its headers)")
+        raise Refused("the request has no AWS4-HMAC-SHA256 Authorization header for STS")
     signed = authorization[1].split(";")
     if not {"host", "x-amz-date"} <= set(signed):
-        raise Refused("the signature of the request in it does not cover the host and the time")
+        raise Refused("the request's signature does not cover the Host and X-Amz-Date headers")
     if not set(signed) <= _KNOWN | set(allowed):
-        raise Refused("the request in it has a signed header that is not allowed: see allowed_sts_header_values")
+        raise Refused("the request has a signed header that is not allowed: see allowed_sts_header_values")
     if headers.get("content-length", str(len(body))) != str(len(body)):
-        raise Refused("the request in it is not as long as it says")
+        raise Refused("the signed request's body does not match its Content-Length")
     if server_id and (SERVER_ID not in signed or headers.get(SERVER_ID) != server_id):
-        raise Refused(f"the request in it is not signed for this place: see iam_server_id_header_value ({SERVER_ID})")
+        raise Refused(f"the request is not signed for this server: see iam_server_id_header_value ({SERVER_ID})")
     _check_time(headers.get("x-amz-date", ""), now)
     sent = [(name, headers[name]) for name in signed if name in headers and name != "host"]
     return Signed(host, body, (*sent, ("authorization", headers["authorization"])))
 
 
 def caller_identity(endpoint: str, request: Signed) -> Principal | None:
-    """Who has signed a request, by the endpoint's answer; None when it does not take the signature. Blocks. Raises
-    Unavailable."""
+    """Forward a request to STS and return the signer, or None if STS rejects it. Blocks. Raises Unavailable."""
     headers = (("Host", request.host), *request.headers)
-    answer = fetch("AWS's security token service", endpoint, "", request.body, headers, (400, 401, 403))
+    answer = fetch("AWS STS", endpoint, "", request.body, headers, (400, 401, 403))
     said = dict(_SAID.findall((answer or b"").decode("utf-8", "replace")))
     if not {"Arn", "UserId", "Account"} <= said.keys():
         return None
@@ -106,16 +115,17 @@ def _decoded(text: str) -> bytes:
 
 
 def _headers(given: Any) -> Mapping[str, str]:
-    """By names in lower case. given: an object, or its JSON, or that in base64; values may be in a list."""
+    """Parse headers from an object, JSON or base64-encoded JSON. Names become lower case, and a value may be
+    in a list."""
     if isinstance(given, str):
         given = json.loads(given if given.lstrip().startswith("{") else _decoded(given))
     found: dict[str, str] = {}
     for name, value in given.items():
         values: Sequence[Any] = value if isinstance(value, list) else [value]
         if len(values) != 1 or name.lower() in found or not isinstance(values[0], str) or not values[0].isprintable():
-            raise ValueError("a header is given twice, or is none")
+            raise ValueError("a header is repeated or has an invalid value")
         if not re.fullmatch(r"[A-Za-z0-9_-]+", name):
-            raise ValueError("a header's name is none")
+            raise ValueError("a header name is invalid")
         found[name.lower()] = values[0]
     return found
 
@@ -134,6 +144,6 @@ def _check_time(text: str, now: datetime) -> None:
     try:
         signed_at = datetime.strptime(text, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError:
-        raise Refused("the request in it does not say when it was signed") from None
+        raise Refused("the signed request has no valid X-Amz-Date header") from None
     if abs(now - signed_at) > VALID:
-        raise Refused("the request in it was signed too long ago, or the clocks differ")
+        raise Refused("the request was signed too long ago, or the clocks differ")

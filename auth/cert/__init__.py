@@ -1,4 +1,4 @@
-"""`cert`: who holds a client certificate of an authority that a role names logs in with it."""
+"""The `cert` auth method: clients log in with a TLS client certificate that a role trusts."""
 
 from holdfast.auth.cert.engine import CertMethod
 

@@ -1,4 +1,4 @@
-"""Whether a role takes a certificate: who has issued it, and what it says. Pure."""
+"""Checks a client certificate's chain, names and extensions against a role."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from holdfast.core.plugin.forms import matches
 from holdfast.proto.errors import InvalidArgument
 
 NAME_BYTES_MAX = 512
-"""How long the name of who logs in may be."""
+"""The length limit of the name that becomes the entity alias."""
 
 _CHAIN_MAX = 16
 _BLOCK = re.compile("-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----")
 _STRINGS = frozenset((0x0C, 0x12, 0x13, 0x14, 0x16, 0x1B))
-"""UTF8String, NumericString, PrintableString, T61String, IA5String and GeneralString of ASN.1."""
+"""The ASN.1 tags of UTF8String, NumericString, PrintableString, T61String, IA5String and GeneralString."""
 
 _UNREADABLE = (ValueError, x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType)
 
@@ -32,7 +32,7 @@ _CLIENT = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """See `engine.ROLE`."""
+    """A role. `engine.ROLE` describes the fields."""
 
     certificate: str = ""
     allowed_names: tuple[str, ...] = ()
@@ -53,10 +53,10 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 class Shown:
-    """The certificate of a client, and what it says. Raises Refused for one that cannot be read."""
+    """A parsed client certificate and its chain. The constructor raises Refused for a malformed certificate."""
 
     def __init__(self, chain: Sequence[str]) -> None:
-        """chain: PEM, its own first."""
+        """Parse a PEM chain that begins with the client's certificate."""
         try:
             self.certificate, *self.others = (x509.load_pem_x509_certificate(pem.encode()) for pem in chain)
             subject = self.certificate.subject
@@ -71,17 +71,17 @@ class Shown:
             self.key_id = getattr(self.extension(x509.SubjectKeyIdentifier), "digest", b"")
             self.authority_key_id = getattr(self.extension(x509.AuthorityKeyIdentifier), "key_identifier", None) or b""
         except _UNREADABLE:
-            raise Refused("the certificate cannot be read") from None
+            raise Refused("the certificate is malformed") from None
 
     def extension(self, kind: type[Any]) -> Any:
-        """An extension's value; None where there is none."""
+        """Return an extension's value, or None if it is absent."""
         try:
             return self.certificate.extensions.get_extension_for_class(kind).value
         except x509.ExtensionNotFound:
             return None
 
     def text_of(self, oid: str) -> str | None:
-        """An extension that is a string, by its object identifier; None where there is none."""
+        """Return the value of a string extension by its OID, or None if it is absent."""
         for one in self.certificate.extensions:
             if one.oid.dotted_string == oid:
                 return _string(one.value.public_bytes())
@@ -89,26 +89,26 @@ class Shown:
 
     @property
     def name(self) -> str:
-        """Whose it is: the common name, or without one the first other name. Raises Refused."""
+        """The common name, or else the first SAN. Raises Refused."""
         name = next(iter((*filter(None, [self.common_name]), *self.uris, *self.dns, *self.emails)), "")
         if not name or not name.isprintable() or len(name.encode()) > NAME_BYTES_MAX:
-            raise Refused("the certificate names nobody, or in a way that is too long or has control characters")
+            raise Refused("the certificate has no name, or its name is too long or has control characters")
         return name
 
 
 def read(pem: str, field: str) -> list[x509.Certificate]:
-    """The certificates in a text, one at least. Raises InvalidArgument."""
+    """Parse one or more PEM certificates. Raises InvalidArgument."""
     try:
         found = [x509.load_pem_x509_certificate(one.encode()) for one in _BLOCK.findall(pem)]
     except _UNREADABLE:
         found = []
     if not found:
-        raise InvalidArgument(f"{field} holds no certificate in PEM", field=field)
+        raise InvalidArgument(f"{field} contains no PEM-encoded certificate", field=field)
     return found
 
 
 def is_authority(certificate: x509.Certificate) -> bool:
-    """Whether it may issue others."""
+    """Return whether a certificate is a CA certificate."""
     try:
         return bool(certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca)
     except (x509.ExtensionNotFound, *_UNREADABLE):
@@ -116,12 +116,12 @@ def is_authority(certificate: x509.Certificate) -> bool:
 
 
 def pem_of(certificate: x509.Certificate) -> str:
-    """It alone, in the one way in which it is written."""
+    """Return the canonical PEM encoding of a certificate."""
     return certificate.public_bytes(Encoding.PEM).decode()
 
 
 def chain_to(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -> Sequence[x509.Certificate]:
-    """From the certificate up to the one of a role that vouches for it, or that it is. Raises Refused."""
+    """Verify a client certificate and return its chain up to the role's certificate. Raises Refused."""
     own = shown.certificate
     ended = not own.not_valid_before_utc <= now <= own.not_valid_after_utc
     try:
@@ -129,14 +129,18 @@ def chain_to(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -
             return _verified(trusted, shown, now)
         above = [one for one in (*trusted[1:], *shown.others) if one.subject == own.issuer]
     except verification.VerificationError:
-        why = "it has ended, or begins later" if ended else "no authority of the role vouches for it, for clients"
+        why = (
+            "the certificate has expired or is not valid yet"
+            if ended
+            else "the certificate does not chain to a CA of the role, or is not valid for client authentication"
+        )
         raise Refused(why) from None
     except _UNREADABLE:
-        raise Refused("the certificate, or one above it, cannot be read") from None
-    if own != trusted[0]:  # the role is for this certificate alone
-        raise Refused("it is not the role's certificate")
+        raise Refused("a certificate in the chain is malformed") from None
+    if own != trusted[0]:  # the role pins one certificate
+        raise Refused("the certificate is not the role's certificate")
     if ended:
-        raise Refused("it has ended, or begins later")
+        raise Refused("the certificate has expired or is not valid yet")
     return own, *above[:1]
 
 
@@ -161,17 +165,15 @@ def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
 
 def _verified(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -> Sequence[x509.Certificate]:
     issuers = {one.issuer.public_bytes() for one in (shown.certificate, *shown.others)}
-    if not any(
-        one.subject.public_bytes() in issuers for one in trusted
-    ):  # so that no signature is looked at for nothing
-        raise Refused("no authority of the role vouches for it")
+    if not any(one.subject.public_bytes() in issuers for one in trusted):  # avoids needless signature checks
+        raise Refused("the certificate does not chain to a CA of the role")
     policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(8)
     policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
     return policy.build_client_verifier().verify(shown.certificate, shown.others).chain
 
 
 def check(role: Role, shown: Shown) -> None:
-    """Raise Refused unless a certificate says what a role wants."""
+    """Raise Refused unless the certificate has the names and extensions that the role requires."""
     every = (shown.common_name, *shown.dns, *shown.emails)
     for member, names in (
         ("allowed_names", every),
@@ -184,16 +186,16 @@ def check(role: Role, shown: Shown) -> None:
     ):
         allowed = getattr(role, member)
         if allowed and not any(matches(pattern, name) for pattern in allowed for name in names if name):
-            raise Refused(f"{member} holds none of its names")
+            raise Refused(f"the certificate does not match {member}")
     for wanted in role.required_extensions:
         oid, _, pattern = wanted.partition(":")
         value = shown.text_of(oid)
         if value is None or not matches(pattern, value):
-            raise Refused(f"the extension {oid} is not as required_extensions has it")
+            raise Refused(f"the extension {oid} does not match required_extensions")
 
 
 def metadata(role: Role, name: str, shown: Shown) -> Mapping[str, str]:
-    """What is kept with the token. name: the role's."""
+    """Return the token metadata. name: the role's name."""
     extensions = {oid.replace(".", "-"): shown.text_of(oid) for oid in role.allowed_metadata_extensions}
     return {
         "cert_name": name,
@@ -211,7 +213,7 @@ def _text(attribute: x509.NameAttribute[Any]) -> str:
 
 
 def _string(der: bytes) -> str:
-    """An ASN.1 string; "" for what is none."""
+    """Decode a DER string. Returns "" for other types."""
     if len(der) < 2 or der[0] not in _STRINGS:
         return ""
     begins = 2 if der[1] < 0x80 else 2 + (der[1] & 0x7F)
@@ -220,12 +222,12 @@ def _string(der: bytes) -> str:
 
 def _for_clients(policy: Any, certificate: x509.Certificate, usage: x509.ExtendedKeyUsage | None) -> None:  # noqa: ARG001
     if usage is not None and not _CLIENT & set(usage):
-        raise ValueError("not for clients")
+        raise ValueError("not valid for client authentication")
 
 
 def _signs(policy: Any, certificate: x509.Certificate, usage: x509.KeyUsage | None) -> None:  # noqa: ARG001
     if usage is not None and not usage.key_cert_sign:
-        raise ValueError("signs no certificates")
+        raise ValueError("not valid for signing certificates")
 
 
 _ANY = verification.Criticality.AGNOSTIC
@@ -235,4 +237,4 @@ _OF_AUTHORITIES = (
     .may_be_present(x509.KeyUsage, _ANY, _signs)
 )
 _OF_CLIENTS = verification.ExtensionPolicy.permit_all().may_be_present(x509.ExtendedKeyUsage, _ANY, _for_clients)
-"""As TLS libraries have it: what web browsers want beyond that, private authorities often leave out."""
+"""The rules of TLS libraries. Private CAs often omit the further extensions that browsers require."""

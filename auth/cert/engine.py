@@ -1,8 +1,8 @@
-"""Roles, and logins with the client certificate of the connection. Names and meanings are Vault's.
+"""The roles and logins of the `cert` auth method, which uses the connection's client certificate. The API is Vault's.
 
-config         see `Config`
-roles/<name>   a role (`bindings.Role`), at `certs/<name>`
-crls/, revoked/   see `lists.py`
+config            the mount's settings (`Config`)
+roles/<name>      a role (`bindings.Role`), at `certs/<name>`
+crls/, revoked/   CRLs (`lists.py`)
 """
 
 from __future__ import annotations
@@ -34,50 +34,60 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 TRIED_MAX = 256
-"""How many roles a login that names none is tried with."""
+"""How many roles are tried for a login that names no role."""
 
 SERVERS_MAX = 4
 
-_REFUSED = "the client certificate is missing, or no role takes it"
+_REFUSED = "the client certificate is missing, or no role accepts it"
 _PEM_BYTES_MAX = 64 * 1024
 
 _CONFIG: Mapping[str, Field] = {
-    "disable_binding": Boolean("Whether others may renew a token than who holds the certificate.", default=False),
+    "disable_binding": Boolean(
+        "Allow token renewal without the client certificate that was used to log in.", default=False
+    ),
     "enable_identity_alias_metadata": Boolean(
-        "Whether what the certificate says is kept with the identity, for policy templates.", default=False
+        "Copy the certificate's metadata to the entity alias, for use in policy templates.", default=False
     ),
 }
 
 
 def _names(help_: str) -> Texts:
-    return Texts(f"{help_}, of which it must have one; * stands for anything.", default=None)
+    return Texts(f"Allowed {help_}. The certificate must match at least one; * matches any characters.", default=None)
 
 
 ROLE: Mapping[str, Field] = {
-    "certificate": Text("An authority, or the one certificate itself, in PEM.", bytes_max=_PEM_BYTES_MAX, default=None),
-    "allowed_names": _names("Common names, DNS names or e-mail addresses"),
-    "allowed_common_names": _names("Common names"),
-    "allowed_dns_sans": _names("DNS names"),
-    "allowed_email_sans": _names("E-mail addresses"),
-    "allowed_uri_sans": _names("URIs"),
-    "allowed_organizational_units": _names("Organisational units"),
-    "allowed_organizations": _names("Organisations"),
-    "required_extensions": Texts("Extensions that it must have, as OID:VALUE; * stands for anything.", default=None),
-    "allowed_metadata_extensions": Texts("Extensions that are kept with the token, by their OIDs.", default=None),
-    "display_name": Text("What its tokens are called; the role's name when empty.", default=None),
-    "ocsp_enabled": Boolean("Whether an OCSP server is asked at each login."),
-    "ocsp_servers_override": Texts("The servers, in turn.", count_max=SERVERS_MAX, default=None),
-    "ocsp_ca_certificates": Text(
-        "Who may sign their answers beside the authority, in PEM.", bytes_max=_PEM_BYTES_MAX, default=None
+    "certificate": Text(
+        "PEM-encoded CA certificate to trust, or a single client certificate.", bytes_max=_PEM_BYTES_MAX, default=None
     ),
-    "ocsp_fail_open": Boolean("Whether somebody is let in when no server answers."),
-    "ocsp_query_all_servers": Boolean("Whether all must say that the certificate is good."),
+    "allowed_names": _names("common names, DNS SANs or email SANs"),
+    "allowed_common_names": _names("common names"),
+    "allowed_dns_sans": _names("DNS SANs"),
+    "allowed_email_sans": _names("email SANs"),
+    "allowed_uri_sans": _names("URIs"),
+    "allowed_organizational_units": _names("organizational units"),
+    "allowed_organizations": _names("organizations"),
+    "required_extensions": Texts(
+        "Extensions that the certificate must have, as OID:VALUE; * in a value matches any characters.", default=None
+    ),
+    "allowed_metadata_extensions": Texts("OIDs of the extensions to copy into token metadata.", default=None),
+    "display_name": Text("Display name of the role's tokens. Defaults to the role's name.", default=None),
+    "ocsp_enabled": Boolean("Check the certificate's revocation status with OCSP at each login."),
+    "ocsp_servers_override": Texts(
+        "URLs of the OCSP servers, which are tried in order.", count_max=SERVERS_MAX, default=None
+    ),
+    "ocsp_ca_certificates": Text(
+        "PEM-encoded certificates that may sign OCSP responses, in addition to the issuing CA.",
+        bytes_max=_PEM_BYTES_MAX,
+        default=None,
+    ),
+    "ocsp_fail_open": Boolean("Allow the login if the OCSP servers give no valid response."),
+    "ocsp_query_all_servers": Boolean("Require every OCSP server to report the certificate as good."),
 }
-_LOGIN: Mapping[str, Field] = {"name": Text("The role; all are tried without it.")}
+_LOGIN: Mapping[str, Field] = {"name": Text("Name of the role to log in with. By default all roles are tried.")}
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """See _CONFIG."""
+    """The mount's configuration. `_CONFIG` describes the fields."""
 
     format: int = 1
     disable_binding: bool = False
@@ -85,9 +95,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CertMethod:
-    """See the module."""
+    """The `cert` auth method."""
 
-    help = "Logins with client certificates."
+    help = "Authenticate with a TLS client certificate."
 
     kind = "auth"
 
@@ -96,18 +106,18 @@ class CertMethod:
     type = "cert"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
             *_ROLES.paths(),
             *lists.LISTS.paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Logs in who holds a certificate."),
+            login_path(_REFUSED, _login, _LOGIN, "Log in with the connection's client certificate."),
         )
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """See RenewsHolders: who renews shows the certificate of the login, or one that has taken its place."""
+        """Re-evaluate a login for token renewal. The client must present a certificate with the same name and
+        CA key."""
         name, config = metadata.get("cert_name", ""), await _SETTINGS.load(view)
         role = await _ROLES.load(view, name)
         if role is None:
@@ -121,13 +131,13 @@ class CertMethod:
             same = ("common_name", "authority_key_id")
             if shown is None or any(bindings.metadata(role, name, shown)[key] != metadata.get(key) for key in same):
                 raise FailedPrecondition(
-                    "the token is renewed with the client certificate that it came of, and the role takes that no more "
-                    "or another one came: log in again"
+                    "renewal requires the client certificate that was used to log in, but it is missing,"
+                    " different or no longer accepted by the role: log in again"
                 )
         return role.params.login("", metadata=metadata)
 
     async def authorities(self, view: StorageView) -> Sequence[str]:
-        """See TakesCertificates."""
+        """Return the PEM certificates of all roles, which the TLS listener must trust."""
         found: dict[str, None] = {}
         for name in await _ROLES.names(view):
             role = await _ROLES.load(view, name)
@@ -136,19 +146,19 @@ class CertMethod:
         return tuple(found)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """See Periodic."""
+        """Refresh one CRL that is due."""
         return await lists.fetch_next(context, view, self.authorities)
 
 
 def _shown(ctx: HandlerContext) -> Shown:
     if not ctx.certificates:
-        raise Refused("the client has shown no certificate")
+        raise Refused("the client presented no certificate")
     return Shown(ctx.certificates)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     shown, wanted = _shown(ctx), ctx.data["name"].lower()
-    problem = "there is no such role" if wanted else "there are no roles"
+    problem = "the role does not exist" if wanted else "no roles exist"
     for name in (wanted,) if wanted else await _ROLES.names(view, TRIED_MAX):
         role = await _ROLES.load(view, name)
         if role is None:
@@ -158,7 +168,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         except Revoked:
             raise
         except Refused as refused:
-            problem = str(refused) if wanted else f"no role takes it; the last one, {name}, does not since: {refused}"
+            problem = (
+                str(refused)
+                if wanted
+                else f"no role accepts the certificate; the last role tried, {name}, rejected it: {refused}"
+            )
             continue
         said = bindings.metadata(role, name, shown)
         kept = (await _SETTINGS.load(view)).enable_identity_alias_metadata
@@ -169,7 +183,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 async def _check(ctx: HandlerContext, view: StorageView, role: Role, shown: Shown) -> None:
-    """Raise Refused unless a role takes a certificate, from here, now."""
+    """Raise Refused unless the role accepts the client's address and certificate, and the certificate is not
+    revoked."""
     check_network(ctx, role.params)
     bindings.check(role, shown)
     anchors = bindings.read(role.certificate, "certificate")
@@ -177,7 +192,7 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, shown: Show
     await lists.check(view, bindings.complete_chain(chain, (*anchors, *shown.others)), ctx.now)
     if role.ocsp_enabled:
         if len(chain) < 2:
-            raise Refused("no OCSP server can be asked without the certificate's authority: add it to the role's")
+            raise Refused("OCSP needs the certificate's CA: add it to the role's certificate")
         trusted = tuple(_responders(role))
         servers, fail_open = role.ocsp_servers_override, role.ocsp_fail_open
         problem = await ctx.compute(
@@ -193,23 +208,27 @@ def _responders(role: Role) -> Sequence[x509.Certificate]:
 
 def _check_role(role: Role) -> Sequence[str]:
     if not role.certificate:
-        raise InvalidArgument("certificate is missing: give an authority's, or the client's own", field="certificate")
+        raise InvalidArgument(
+            "certificate is missing: provide a CA certificate or the client's own", field="certificate"
+        )
     first, *others = bindings.read(role.certificate, "certificate")
     for wanted in role.required_extensions:
         if ":" not in wanted:
-            raise InvalidArgument("required_extensions holds one that is not OID:VALUE", field="required_extensions")
+            raise InvalidArgument(
+                "each entry of required_extensions must have the form OID:VALUE", field="required_extensions"
+            )
     _responders(role)
     for url in role.ocsp_servers_override:
         check_signed_url(url, "ocsp_servers_override")
     if role.ocsp_enabled and not role.ocsp_servers_override:
         raise InvalidArgument(
-            "ocsp_servers_override is missing: nodes ask the servers that the role names, and none that a certificate "
-            "does",
+            "ocsp_servers_override is missing: nodes contact only the OCSP servers in the role, never those"
+            " in a certificate",
             field="ocsp_servers_override",
         )
     if not bindings.is_authority(first) and not any(one.subject == first.issuer for one in (first, *others)):
         return (
-            "clients can show this certificate only where a role names its authority, too: add that one's after it",
+            ("clients can present this certificate only if a role also contains its CA: append the CA certificate"),
         )
     return ()
 
@@ -223,6 +242,12 @@ def _settings_shown(config: Config) -> dict[str, Any]:
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _settings_shown, help="What holds for every role.", default=Config(), stays=_settings_shown
+    Config,
+    _CONFIG,
+    _made,
+    _settings_shown,
+    help="Configure the settings that apply to all roles.",
+    default=Config(),
+    stays=_settings_shown,
 )
 _ROLES = Roles(Role, ROLE, _check_role, path="certs")

@@ -1,7 +1,7 @@
-"""`crls/`: lists of certificates that were taken back, given or fetched again and again.
+"""The `crls/` paths: certificate revocation lists that are uploaded or fetched periodically.
 
-crls/<name>      what is known of a list (`revocation.Listed`)
-revoked/<name>   the list itself, DER
+crls/<name>      a CRL's metadata (`revocation.Listed`)
+revoked/<name>   the CRL, in DER
 """
 
 from __future__ import annotations
@@ -30,20 +30,20 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import HoldfastError, InvalidArgument, Unavailable
 
 LISTS_MAX = 100
-"""How many a mount has: each login looks at all."""
+"""The limit of CRLs per mount. Every login checks all of them."""
 
 FETCH_S = 3600
-"""How often a list is fetched, in seconds; at once when it is overdue."""
+"""The refresh interval of a CRL, in seconds. An expired CRL is refreshed sooner."""
 
 _LIST: Mapping[str, Field] = {
-    "crl": Text("The list, in PEM or DER.", bytes_max=BYTES_MAX),
-    "url": Text("Or where it is, to be fetched every hour."),
-    "fail_open": Boolean("Whether logins go on while the list is overdue.", default=True),
+    "crl": Text("CRL in PEM or base64-encoded DER. Set either crl or url.", bytes_max=BYTES_MAX),
+    "url": Text("URL from which the CRL is fetched every hour. Set either crl or url."),
+    "fail_open": Boolean("Allow logins while the CRL is past its next update time.", default=True),
 }
 
 
 async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datetime) -> None:
-    """Raise Revoked when a list names one of a chain, or cannot be relied on."""
+    """Raise Revoked if a CRL lists a certificate of the chain, or cannot be trusted."""
     for name in await view.list("crls", limit=LISTS_MAX):
         listed = await view.parsed(f"crls/{name}", _listed)
         for place, certificate in enumerate(chain):
@@ -58,9 +58,12 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
 async def fetch_next(
     context: PeriodicContext, view: StorageView, authorities: Callable[[StorageView], Awaitable[Sequence[str]]]
 ) -> bool:
-    """Fetch one list that is due. Returns whether there was one. One that does not come keeps no other waiting: those
-    that came last go first. Raises what kept it from coming when there is no other. authorities: returns the roles'
-    certificates, in PEM."""
+    """Refresh one CRL that is due, and return whether there was one.
+
+    The most recently fetched CRLs go first, so that an unreachable CRL does not block the others. Its error is raised
+    if no
+    other CRL was refreshed. authorities: returns the roles' certificates, in PEM.
+    """
     now, due = int(context.now.timestamp()), list[tuple[str, Listed]]()
     for name in await view.list("crls", limit=LISTS_MAX):
         listed = await view.parsed(f"crls/{name}", _listed)
@@ -98,17 +101,15 @@ def _listed(record: bytes | None) -> Listed | None:
 
 class _Lists(Records[Listed]):
     async def made(self, ctx: HandlerContext, view: StorageView, before: Listed | None) -> Made[Listed]:  # noqa: ARG002
-        """See Records."""
         crl, url = ctx.data["crl"], ctx.data["url"]
         if bool(crl) == bool(url):
-            raise InvalidArgument("give one of crl and url", field="crl")
+            raise InvalidArgument("set exactly one of crl and url", field="crl")
         found = parsed(crl.encode() if crl else await ctx.compute(fetched, check_signed_url(url, "url")))
         listed = described(found, url, ctx.now, fail_open=ctx.data["fail_open"])
         _put(view, self.named(ctx), found, listed)
         return listed, ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Listed) -> dict[str, Any]:
-        """See Records."""
         found = x509.load_der_x509_crl(await view.get(f"revoked/{self.named(ctx)}") or b"")
         ends = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": ends} if record.url else None
@@ -116,11 +117,17 @@ class _Lists(Records[Listed]):
         return {"cdp": place, "serials": serials, "fail_open": record.fail_open}
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: Listed) -> None:  # noqa: ARG002
-        """See Records."""
         view.delete(f"revoked/{self.named(ctx)}")
 
 
 LISTS = _Lists(
-    Listed, "crls", _LIST, at="crls", one="list", many="lists", count_max=LISTS_MAX, asks_outside=True,
-    about="A list of revoked certificates.",
-)  # fmt: skip
+    Listed,
+    "crls",
+    _LIST,
+    at="crls",
+    one="CRL",
+    many="CRLs",
+    count_max=LISTS_MAX,
+    asks_outside=True,
+    about="Manage a certificate revocation list (CRL).",
+)

@@ -1,5 +1,7 @@
-"""Certificates that were taken back: lists of them (RFC 5280) and asking whether one is among them (OCSP, RFC 6960).
-Both are signed by the authority that issued the certificate, or by whom it has charged with that."""
+"""Certificate revocation checks with CRLs (RFC 5280) and OCSP (RFC 6960).
+
+Both must be signed by the certificate's CA or, for OCSP, by a delegated responder.
+"""
 
 from __future__ import annotations
 
@@ -21,24 +23,26 @@ from holdfast.auth.common.rejections import Refused
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 SKEW = timedelta(minutes=5)
-"""How far clocks may differ."""
+"""The allowed clock skew."""
 
 FRESH = timedelta(hours=1)
-"""How old the answer of an OCSP server may be that does not say itself how long it counts."""
+"""The validity of an OCSP response that has no nextUpdate."""
 
-_WHO_LISTS = "whoever publishes the list"
+_WHO_LISTS = "the CRL server"
 _WHO_ANSWERS = "the OCSP server"
 
 
 class Revoked(Refused):
-    """A certificate was taken back, or nobody can say whether it was: no role takes it."""
+    """A certificate is revoked, or its status cannot be determined. No other role is tried."""
 
 
 class Listed(msgspec.Struct, frozen=True, kw_only=True):
-    """A list of certificates that were taken back, without them.
+    """A CRL's metadata.
 
-    url: where it is fetched, if it is. issuer: whose certificates it is about, a DER name. key_id: of their key, if it
-    says. next_update, fetched: Unix times; 0 for none. fail_open: whether one that is overdue refuses nobody."""
+    url: where the CRL is fetched from, if it is. issuer: the CA's name, in DER. key_id: the authority key ID, if
+        present.
+    next_update, fetched: Unix seconds, or 0. fail_open: whether logins are allowed after next_update.
+    """
 
     format: int = 1
     url: str = ""
@@ -49,7 +53,7 @@ class Listed(msgspec.Struct, frozen=True, kw_only=True):
     fail_open: bool = True
 
     def about(self, certificate: x509.Certificate) -> bool:
-        """Whether it says anything of a certificate."""
+        """Return whether the CRL covers a certificate."""
         if certificate.issuer.public_bytes() != self.issuer:
             return False
         try:
@@ -60,50 +64,52 @@ class Listed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def fetched(url: str) -> bytes:
-    """The list at a URL. Blocks. Raises Unavailable."""
+    """Fetch a CRL. Blocks. Raises Unavailable."""
     return fetch(_WHO_LISTS, url) or b""
 
 
 def parsed(encoded: bytes) -> x509.CertificateRevocationList:
-    """A list in PEM, DER or base64. Raises InvalidArgument."""
+    """Parse a CRL in PEM, DER or base64. Raises InvalidArgument."""
     try:
         if encoded[:1] != b"0" and b"-----BEGIN" not in encoded:
             encoded = base64.b64decode(encoded)
         made = x509.load_pem_x509_crl if b"-----BEGIN" in encoded else x509.load_der_x509_crl
         found = made(encoded)
         if any(one.oid == ExtensionOID.DELTA_CRL_INDICATOR for one in found.extensions):
-            raise InvalidArgument("the list only names changes to another one: give a complete one", field="crl")
+            raise InvalidArgument("delta CRLs are not supported: provide a complete CRL", field="crl")
     except ValueError:
-        raise InvalidArgument("there is no list of revoked certificates (CRL) in it", field="crl") from None
+        raise InvalidArgument("the data is not a valid certificate revocation list (CRL)", field="crl") from None
     return found
 
 
 def described(found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool) -> Listed:
-    """What is kept beside a list."""
+    """Return the metadata to store with a CRL."""
     try:
         key_id = found.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     except x509.ExtensionNotFound:
         key_id = None
     ends = found.next_update_utc
     return Listed(
-        url=url, issuer=found.issuer.public_bytes(), key_id=key_id or b"",
+        url=url,
+        issuer=found.issuer.public_bytes(),
+        key_id=key_id or b"",
         next_update=0 if ends is None else int(ends.timestamp()),
-        fetched=int(now.timestamp()), fail_open=fail_open,
-    )  # fmt: skip
+        fetched=int(now.timestamp()),
+        fail_open=fail_open,
+    )
 
 
 def check_listed(
     listed: Listed, encoded: bytes, certificate: x509.Certificate, issuer: x509.Certificate | None, now: datetime
 ) -> None:
-    """Raise Revoked for a certificate that a list which is about it names, and when the list cannot be relied on.
-    issuer: where it is known."""
+    """Raise Revoked if a CRL that covers the certificate lists it, or cannot be trusted. issuer: None if unknown."""
     found = x509.load_der_x509_crl(encoded)
     if issuer is not None and not _signed(found, issuer):
-        raise Revoked("a list of revoked certificates is not signed by the authority that it names")
+        raise Revoked("a CRL is not signed by the CA that it names")
     if found.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
-        raise Revoked("the certificate, or one above it, was revoked")
+        raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
     if not listed.fail_open and listed.next_update and now.timestamp() > listed.next_update + SKEW.total_seconds():
-        raise Revoked("the list of revoked certificates is overdue, and fail_open is false")
+        raise Revoked("the CRL is past its next update time, and fail_open is false")
 
 
 def check_successor(
@@ -118,11 +124,11 @@ def check_successor(
     if _scope(fetched_crl) != _scope(stored):
         raise Unavailable("the fetched CRL covers other certificates than the stored one: write it again if intended")
     if fetched_crl.last_update_utc < stored.last_update_utc:
-        raise Unavailable("the list is older than the one that is known")
+        raise Unavailable("the fetched CRL is older than the stored one")
 
 
 def _scope(crl: x509.CertificateRevocationList) -> tuple[object, ...]:
-    """What decides which certificates a CRL covers."""
+    """Return the fields that determine which certificates a CRL covers."""
     extensions = {one.oid: one.value for one in crl.extensions}
     key_id = getattr(extensions.get(ExtensionOID.AUTHORITY_KEY_IDENTIFIER), "key_identifier", None)
     return crl.issuer.public_bytes(), key_id, extensions.get(ExtensionOID.ISSUING_DISTRIBUTION_POINT)
@@ -136,16 +142,22 @@ def _signed(found: x509.CertificateRevocationList, issuer: x509.Certificate) -> 
 
 
 def check_asked(
-    chain: Sequence[x509.Certificate], servers: Sequence[str], trusted: Sequence[x509.Certificate],
-    fail_open: bool, every_server: bool, now: datetime,  # noqa: FBT001  (its arguments are told apart by their place)
-) -> str:  # fmt: skip
-    """Why the first of a chain is refused, having asked; "" when it is not. trusted: who may answer beside the
-    authority. every_server: whether all must say that it is good. Blocks."""
-    problem, good = "no OCSP server was asked", 0
+    chain: Sequence[x509.Certificate],
+    servers: Sequence[str],
+    trusted: Sequence[x509.Certificate],
+    fail_open: bool,  # noqa: FBT001  (`compute` passes arguments by position)
+    every_server: bool,  # noqa: FBT001
+    now: datetime,
+) -> str:
+    """Check the chain's first certificate with OCSP. Returns the reason to reject it, or "". Blocks.
+
+    trusted: responders besides the CA. every_server: whether all servers must report the certificate as good.
+    """
+    problem, good = "no OCSP server is configured", 0
     for server in servers:
         try:
             if not _is_good(chain[0], chain[1], server, trusted, now):
-                return "an OCSP server says that the certificate was revoked"
+                return "an OCSP server reports that the certificate was revoked"
         except Unavailable as error:
             problem = error.message
             continue
@@ -156,39 +168,42 @@ def check_asked(
 
 
 def _is_good(
-    certificate: x509.Certificate, issuer: x509.Certificate, server: str, trusted: Sequence[x509.Certificate],
+    certificate: x509.Certificate,
+    issuer: x509.Certificate,
+    server: str,
+    trusted: Sequence[x509.Certificate],
     now: datetime,
-) -> bool:  # fmt: skip
-    """What a server says. Raises Unavailable when it says nothing that counts."""
+) -> bool:
+    """Return whether an OCSP server reports the certificate as good. Raises Unavailable without a valid response."""
     asked = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()  # noqa: S303
     headers = (("Content-Type", "application/ocsp-request"),)
     encoded = fetch(_WHO_ANSWERS, server, "", asked.public_bytes(Encoding.DER), headers) or b""
     try:
         answer = ocsp.load_der_ocsp_response(encoded)
         if answer.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
-            raise Unavailable(f"{_WHO_ANSWERS} gives no answer: {answer.response_status.name}")
+            raise Unavailable(f"{_WHO_ANSWERS} returned the error {answer.response_status.name}")
         _check_signature(answer, issuer, trusted, now)
         for one in answer.responses:
             if one.serial_number != certificate.serial_number:
                 continue
             about = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, one.hash_algorithm).build()
-            if one.issuer_key_hash != about.issuer_key_hash:  # other authorities have given the number, too
+            if one.issuer_key_hash != about.issuer_key_hash:  # serial numbers are unique only per CA
                 continue
             ends = one.next_update_utc or one.this_update_utc + FRESH
             if not one.this_update_utc - SKEW <= now <= ends + SKEW:
-                raise Unavailable(f"the answer of {_WHO_ANSWERS} is too old, or the clocks differ")
+                raise Unavailable(f"the response of {_WHO_ANSWERS} is too old, or the clocks differ")
             if one.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
                 raise Unavailable(f"{_WHO_ANSWERS} does not know the certificate")
             return one.certificate_status is ocsp.OCSPCertStatus.GOOD
     except (ValueError, UnsupportedAlgorithm):
-        raise Unavailable(f"the answer of {_WHO_ANSWERS} cannot be read") from None
-    raise Unavailable(f"{_WHO_ANSWERS} says nothing of the certificate")
+        raise Unavailable(f"the response of {_WHO_ANSWERS} is malformed") from None
+    raise Unavailable(f"the response of {_WHO_ANSWERS} does not cover the certificate")
 
 
 def _check_signature(
     answer: ocsp.OCSPResponse, issuer: x509.Certificate, trusted: Sequence[x509.Certificate], now: datetime
 ) -> None:
-    """Raise Unavailable unless the authority has signed an answer, or somebody whom it charged with that."""
+    """Raise Unavailable unless the CA, a trusted responder or a delegated responder signed the response."""
     charged = [one for one in answer.certificates if _may_answer(one, issuer, now)]
     for signer in (issuer, *trusted, *charged):
         try:
@@ -196,7 +211,7 @@ def _check_signature(
         except (InvalidSignature, TypeError):
             continue
         return
-    raise Unavailable(f"the answer of {_WHO_ANSWERS} is not signed by the authority")
+    raise Unavailable(f"the response of {_WHO_ANSWERS} is not signed by the CA or an authorized responder")
 
 
 def _may_answer(one: x509.Certificate, issuer: x509.Certificate, now: datetime) -> bool:
@@ -209,7 +224,7 @@ def _may_answer(one: x509.Certificate, issuer: x509.Certificate, now: datetime) 
 
 
 def _verify(key: object, answer: ocsp.OCSPResponse) -> None:
-    """Raises InvalidSignature, and TypeError for a key that signs otherwise."""
+    """Verify a response's signature. Raises InvalidSignature, or TypeError for an unsupported key type."""
     signature, said, algorithm = answer.signature, answer.tbs_response_bytes, answer.signature_hash_algorithm
     if isinstance(key, ed25519.Ed25519PublicKey | ed448.Ed448PublicKey):
         key.verify(signature, said)

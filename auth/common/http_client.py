@@ -25,12 +25,11 @@ TIMEOUT_S, TOTAL_TIMEOUT_S = 5.0, 15.0
 BYTES_MAX = 1024 * 1024
 
 RETRY_S = 10
-"""How long `ThrottledCall` holds to an answer."""
+"""How long `ThrottledCall` reuses a result or an error, in seconds."""
 
 
 class ThrottledCall:
-    """What a node asks of one place: once in RETRY_S, however many logins want to know, so that nobody makes it ask
-    and ask by trying to log in."""
+    """Calls an external server at most once in RETRY_S, so that login attempts cannot flood it."""
 
     def __init__(self) -> None:
         self._turn = asyncio.Lock()
@@ -40,15 +39,15 @@ class ThrottledCall:
 
     @property
     def busy(self) -> bool:
-        """Whether somebody asks just now, so that another one would wait."""
+        """Whether a call is in progress, so that another caller would have to wait."""
         return self._turn.locked()
 
     async def __call__(self, ctx: HandlerContext, function: Callable[..., Any], *args: Any) -> Any:
-        """What a function gives, now or a moment ago. Raises Unavailable."""
+        """Call the function, or reuse its recent result or error. Raises Unavailable."""
         async with self._turn:
             now = ctx.now.timestamp()
             if not 0 <= now - self._at < RETRY_S:
-                self._at, self._problem = now, "the server that this auth method asks does not answer"
+                self._at, self._problem = now, "the auth method's external server does not respond"
                 try:
                     self._found = await ctx.compute(function, *args)
                 except (Unavailable, InvalidArgument) as error:
@@ -61,7 +60,7 @@ class ThrottledCall:
 
 
 def check_signed_url(url: str, field: str) -> str:
-    """A URL whose answers are signed, so that they may come without TLS. Raises InvalidArgument."""
+    """Validate a URL whose responses are signed, so that TLS is optional. Raises InvalidArgument."""
     parts = split(url, field)
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise InvalidArgument(f"{field} must begin with http:// or https://", field=field)
@@ -69,31 +68,45 @@ def check_signed_url(url: str, field: str) -> str:
 
 
 def ask(
-    who: str, url: str, ca_pem: str, body: str = "", headers: Sequence[tuple[str, str]] = (),
-    refusals: Container[int] = (), *, told: bool = False,
-) -> dict[str, Any]:  # fmt: skip
-    """The JSON object at a URL, or what a POST of `body` (JSON, unless a header says otherwise) is answered with.
-
-    refusals: HTTP statuses that are an answer, too, of no members unless it is `told`. See `fetch`."""
+    who: str,
+    url: str,
+    ca_pem: str,
+    body: str = "",
+    headers: Sequence[tuple[str, str]] = (),
+    refusals: Container[int] = (),
+    *,
+    told: bool = False,
+) -> dict[str, Any]:
+    """Like `fetch`, but return a JSON object, which is empty where `fetch` returns None. `body` is JSON unless a header
+    says otherwise.
+    """
     sent = {"Accept": "application/json", **({"Content-Type": "application/json"} if body else {}), **dict(headers)}
     answer = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), refusals, told=told)
     try:
         found = {} if answer is None else json.loads(answer)
     except (ValueError, RecursionError):
-        raise Unavailable(f"{who} answers with something that is no JSON") from None
+        raise Unavailable(f"{who} returned a response that is not JSON") from None
     if not isinstance(found, dict):
-        raise Unavailable(f"{who} answers with no JSON object")
+        raise Unavailable(f"{who} returned JSON that is not an object")
     return found
 
 
 def fetch(
-    who: str, url: str, ca_pem: str = "", body: bytes = b"", headers: Sequence[tuple[str, str]] = (),
-    refusals: Container[int] = (), *, told: bool = False,
-) -> bytes | None:  # fmt: skip
-    """What is at a URL, or what a POST of `body` is answered with; None for an HTTP status in `refusals`, or what comes
-    with it if that is `told`.
+    who: str,
+    url: str,
+    ca_pem: str = "",
+    body: bytes = b"",
+    headers: Sequence[tuple[str, str]] = (),
+    refusals: Container[int] = (),
+    *,
+    told: bool = False,
+) -> bytes | None:
+    """GET a URL, or POST `body` to it, and return the response body.
 
-    who: how errors call the server. Raises Unavailable, which quotes nothing of what was sent or answered."""
+    who: identifies the server in errors.
+    refusals: error statuses for which None is returned, or the body if `told` is true.
+    Raises Unavailable, which quotes neither the request nor the response.
+    """
     sent = dict(headers)
     if body and "content-type" not in map(str.lower, sent):
         sent["Content-Type"] = "application/x-www-form-urlencoded"

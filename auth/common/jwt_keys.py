@@ -1,7 +1,7 @@
-"""The keys that tokens are signed with: given by the configuration, or fetched from where it points and nowhere else.
+"""The keys that verify JWTs: configured directly, or fetched from the configured URL and from nowhere else.
 
-Fetched keys are kept with the mount. A login fetches them anew when they are old, or when a token names another key,
-as seldom as `ThrottledCall` does.
+Fetched keys are stored in the mount. A login refetches them when they are stale or a JWT names an unknown key, at the
+rate that `ThrottledCall` allows.
 """
 
 from __future__ import annotations
@@ -27,15 +27,18 @@ from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 FRESH_S = 3600
-"""How long fetched keys are used without asking again, in seconds."""
+"""How long fetched keys are used before they are refetched, in seconds."""
 
-_WHO = "whoever signs the tokens"
+_WHO = "the JWT issuer"
 _WELL_KNOWN = "/.well-known/openid-configuration"
 
 
 class Config(Redacted, frozen=True, kw_only=True):
-    """Where keys come from: one of jwks_url, discovery_url and public_keys (PEM). ca_pem: whom to trust in asking.
-    client_id, client_secret: what the provider knows this method by; state_key: seals what browsers carry."""
+    """The key source: exactly one of jwks_url, discovery_url and public_keys (PEM).
+
+    ca_pem: the CAs for fetching keys. client_id, client_secret: the OIDC client credentials.
+    state_key: encrypts the OIDC `state` parameter.
+    """
 
     format: int = 1
     jwks_url: str = ""
@@ -51,7 +54,7 @@ class Config(Redacted, frozen=True, kw_only=True):
 
 
 class Fetched(msgspec.Struct, frozen=True, kw_only=True):
-    """A set of keys (RFC 7517) as it came, and when (Unix time)."""
+    """A JWKS (RFC 7517), and when it was fetched in Unix seconds."""
 
     format: int = 1
     keys: str
@@ -59,7 +62,7 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Asking:
-    """What this node asks of where a configuration points, until that changes."""
+    """This node's throttled requests to the provider. They are reset when the configuration changes."""
 
     def __init__(self, record: bytes | None) -> None:  # noqa: ARG002  (what `StorageView.parsed` gives)
         self.keys: defaultdict[str, ThrottledCall] = defaultdict(ThrottledCall)
@@ -67,35 +70,37 @@ class Asking:
 
 
 async def described(ctx: HandlerContext, view: StorageView, config: Config) -> dict[str, Any]:
-    """See `provider`. Raises Unavailable."""
+    """Return the provider's discovery document, throttled. Raises Unavailable."""
     asking = await view.parsed("config", Asking)
     found: dict[str, Any] = await asking.provider(ctx, provider, config.discovery_url, config.ca_pem)
     return found
 
 
 def fetched_from(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
-    """The keys, as JSON. Blocks. Raises Unavailable, and InvalidArgument for what no such server says."""
+    """Fetch the JWKS as JSON. Blocks. Raises Unavailable, or InvalidArgument for an unusable document."""
     if discovery_url:
         jwks_url = str(provider(discovery_url, ca_pem).get("jwks_uri", ""))
     keys = ask(_WHO, check_url(jwks_url, "jwks_url"), ca_pem)
     try:
         parse(json.dumps(keys))
     except ValueError:
-        raise InvalidArgument("there are no keys at that URL that can be used", field="jwks_url") from None
+        raise InvalidArgument("the JWKS at this URL contains no usable keys", field="jwks_url") from None
     return json.dumps(keys)
 
 
 def provider(discovery_url: str, ca_pem: str) -> dict[str, Any]:
-    """What a provider says of itself. Blocks. Raises as `fetched_from`."""
+    """Fetch the OIDC discovery document. Blocks. Raises as `fetched_from` does."""
     found = ask(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem)
     if str(found.get("issuer", "")).rstrip("/") != discovery_url.rstrip("/"):
-        raise InvalidArgument("the provider calls itself by another URL", field="oidc_discovery_url")
+        raise InvalidArgument(
+            "the issuer in the discovery document does not match oidc_discovery_url", field="oidc_discovery_url"
+        )
     return found
 
 
 @lru_cache(maxsize=64)
 def parse(keys: str) -> Sequence[jwt.PyJWK]:
-    """The keys of a set that can check a signature. Raises ValueError when there are none."""
+    """Return the public signing keys of a JWKS. Raises ValueError if it has no usable keys."""
     try:
         found = jwt.PyJWKSet.from_json(keys).keys
     except (jwt.PyJWTError, UnsupportedAlgorithm, TypeError, AttributeError) as error:
@@ -105,7 +110,7 @@ def parse(keys: str) -> Sequence[jwt.PyJWK]:
 
 @lru_cache(maxsize=64)
 def read_public_key(pem: str) -> Any:
-    """A public key, or that of a certificate. Raises InvalidArgument."""
+    """Parse a PEM public key or certificate into a public key. Raises InvalidArgument."""
     try:
         encoded = pem.strip().encode()
         if b"BEGIN CERTIFICATE" in encoded:
@@ -113,32 +118,35 @@ def read_public_key(pem: str) -> Any:
         return load_pem_public_key(encoded)
     except (ValueError, UnsupportedAlgorithm):
         raise InvalidArgument(
-            "jwt_validation_pubkeys holds no PEM of a public key", field="jwt_validation_pubkeys"
+            "an entry of jwt_validation_pubkeys is not a PEM-encoded public key or certificate",
+            field="jwt_validation_pubkeys",
         ) from None
 
 
 async def verified_claims(
     ctx: HandlerContext, view: StorageView, config: Config, token: str, *, kept: str = "keys"
 ) -> Mapping[str, Any]:
-    """What a token says that somebody trusted has signed. kept: where fetched keys are stored. Raises Refused, and
-    Unavailable."""
+    """Verify a JWT's signature and return its claims. kept: the storage path of fetched keys. Raises Refused or
+    Unavailable.
+    """
     return claims.verified(token, await keys_for(ctx, view, config, _key_id(token), kept), config.algorithms)
 
 
 def _key_id(token: str) -> str:
-    """The key that a token names; "" for none. The rest of the token is read once, with the keys. Raises Refused."""
+    """Return the key ID in a JWT's header, or "". The payload is parsed later, during verification. Raises Refused."""
     try:
         key_id = json.loads(urlsafe_b64decode(token.partition(".")[0] + "==")).get("kid", "")
     except (ValueError, AttributeError, RecursionError):
-        raise Refused("it is no token that can be read") from None
+        raise Refused("the JWT is malformed") from None
     return key_id if isinstance(key_id, str) else ""
 
 
 async def keys_for(
     ctx: HandlerContext, view: StorageView, config: Config, key_id: str, kept: str = "keys"
 ) -> Sequence[Any]:
-    """The keys that may have signed a token which names `key_id`; "" for one that names none. kept: see
-    `verified_claims`. Raises Unavailable when they cannot be had."""
+    """Return the candidate keys for a key ID, or all keys for "". kept: the storage path of fetched keys. Raises
+    Unavailable if the keys cannot be fetched.
+    """
     if config.public_keys:
         return [read_public_key(pem) for pem in config.public_keys]
     known, now = await find(view, kept, Fetched), int(ctx.now.timestamp())
@@ -148,13 +156,13 @@ async def keys_for(
         asking = await view.parsed("config", Asking)
         asked = asking.keys[kept]
         if chosen and asked.busy:
-            return chosen  # one login that waits for a server that is slow is enough
+            return chosen  # only one login waits for a slow server
         try:
             keys = await asked(ctx, fetched_from, config.jwks_url, config.discovery_url, config.ca_pem)
         except Unavailable:
             if not chosen:
                 raise
-            return chosen  # the keys of before are better than no login
+            return chosen  # stale keys are better than failing the login
         known = Fetched(keys=keys, at=now)
         view.put(kept, msgspec.msgpack.encode(known))
         chosen = _chosen(known, key_id)

@@ -18,33 +18,45 @@ from holdfast.proto.errors import InvalidArgument
 
 _DIRECTORY: Mapping[str, Field] = {
     "url": Text(
-        "ldaps://HOST, or ldap://HOST with starttls; several, separated by commas, are tried in turn.", required=True
+        "LDAP server URL: ldaps://HOST, or ldap://HOST with starttls. Comma-separated URLs are tried in order.",
+        required=True,
     ),
-    "starttls": Boolean("Whether a connection to ldap:// is encrypted before anything is said.", default=False),
-    "certificate": Text("Whom to trust, in PEM; the system's authorities when empty.", bytes_max=64 * 1024),
-    "binddn": Text("Who searches; nobody in particular when empty."),
-    "bindpass": Text("Their password.", secret=True),
-    "userdn": Text("Below which people are."),
+    "starttls": Boolean("Upgrade ldap:// connections with StartTLS before sending any request.", default=False),
+    "certificate": Text(
+        "PEM-encoded CA certificates that verify the LDAP server. Defaults to the system's CAs.", bytes_max=64 * 1024
+    ),
+    "binddn": Text("DN of the account that searches for users and groups. If empty, searches for users are anonymous."),
+    "bindpass": Text("Password of the binddn account.", secret=True),
+    "userdn": Text("Base DN under which to search for users."),
     "userattr": Text(
-        "The attribute that is the user name and the entity alias; it must be unique.",
+        "Attribute that holds the username and becomes the entity alias. Its values must be unique.",
         default="cn",
         pattern="[A-Za-z][A-Za-z0-9-]*",
-        rule="an attribute",
+        rule="an LDAP attribute name",
     ),
-    "userfilter": Text("What finds somebody, with {{.UserAttr}} and {{.Username}}.", bytes_max=4096),
-    "discoverdn": Boolean("Whether people are searched for also without binddn.", default=False),
-    "upndomain": Text("The domain of Active Directory, for logins as NAME@DOMAIN."),
-    "groupdn": Text("Below which groups are; without it nobody is in one."),
-    "groupfilter": Text("What finds somebody's groups, with {{.UserDN}} and {{.Username}}.", bytes_max=4096),
+    "userfilter": Text(
+        "Go template of the user search filter. It can use {{.UserAttr}} and {{.Username}}.", bytes_max=4096
+    ),
+    "discoverdn": Boolean("Find the user's DN with an anonymous search if binddn is not set.", default=False),
+    "upndomain": Text("Active Directory UPN domain. Users bind as NAME@DOMAIN."),
+    "groupdn": Text("Base DN under which to search for groups. If empty, users have no LDAP groups."),
+    "groupfilter": Text(
+        "Go template of the group search filter. It can use {{.UserDN}} and {{.Username}}.", bytes_max=4096
+    ),
     "groupattr": Text(
-        "The attribute that is a group's name.", default="cn", pattern="[A-Za-z][A-Za-z0-9-]*", rule="an attribute"
+        "Attribute that holds a group's name.",
+        default="cn",
+        pattern="[A-Za-z][A-Za-z0-9-]*",
+        rule="an LDAP attribute name",
     ),
-    "request_timeout": Duration("How long to wait for the directory; 20 s at most.", default=10),
-    "max_page_size": Integer("Taken for Vault's clients: somebody's groups come in one page.", minimum=-1, default=0),
+    "request_timeout": Duration("Timeout of LDAP requests. Values above 20 seconds count as 20 seconds.", default=10),
+    "max_page_size": Integer(
+        "Accepted for compatibility with Vault and ignored: group searches are not paged.", minimum=-1, default=0
+    ),
 }
 _REFUSED_SETTINGS = {
-    "case_sensitive_names": "upper case counts as lower case in names",
-    "insecure_tls": "whoever is between would learn every password",
+    "case_sensitive_names": "user and group names are always case-insensitive",
+    "insecure_tls": "a man-in-the-middle could read every password",
 }
 DIRECTORY: Mapping[str, Field] = {
     **_DIRECTORY,
@@ -53,12 +65,12 @@ DIRECTORY: Mapping[str, Field] = {
 
 
 def directory_stays(directory: Directory) -> dict[str, Any]:
-    """What a request need not send again."""
+    """Return the current values of the parameters that an update may omit."""
     return {name: getattr(directory, name) for name in _DIRECTORY if name != "bindpass"}
 
 
 def directory_shown(directory: Directory) -> dict[str, Any]:
-    """As it is answered. Attributes have no case, and Vault's clients expect this one as Vault writes it."""
+    """Return the response fields. Vault's clients expect `userattr` in lower case."""
     return {**directory_stays(directory), "userattr": directory.userattr.lower(), "deny_null_bind": True}
 
 

@@ -39,8 +39,9 @@ def _is_active(ctx: HandlerContext, person: Person) -> bool:
 
 
 async def noted(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
-    """The groups of somebody whom the directory knows, kept for renewals: in lower case, by which `groups/` has them,
-    and as they are spelled there, by which identity groups may have them."""
+    """Store a user's groups for renewals and return them, both in lower case (for `groups/`) and in the directory's
+    spelling (for identity group aliases).
+    """
     groups = tuple(sorted({one for group in found.groups for one in (group.lower(), group)}))
     if await load(view, f"seen/{name}") != (seen := Entry(groups=groups)):
         view.put(f"seen/{name}", msgspec.msgpack.encode(seen))

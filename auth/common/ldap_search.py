@@ -1,4 +1,4 @@
-"""Asking a directory who somebody is: one connection, TLS before anything is said, bounds on time. Blocks."""
+"""Authenticates and looks up LDAP users, over one TLS connection with timeouts. These functions block."""
 
 from __future__ import annotations
 
@@ -25,21 +25,26 @@ NAMES_MAX = 64
 _UPN, _SAM = "userprincipalname", "samaccountname"
 
 WAITS_S = 20
-"""How long a login waits for a server at most, in seconds."""
+"""The longest timeout of an LDAP request, in seconds."""
 
 _NO = (
-    "InvalidCredentials", "InappropriateAuthentication", "UnwillingToPerform", "ConstraintViolation", "NoSuchObject",
-    "InvalidDNSyntax", "InsufficientAccessRights",
-)  # fmt: skip
-"""How directories refuse somebody: an account that is locked, or has no password, must look like no account."""
+    "InvalidCredentials",
+    "InappropriateAuthentication",
+    "UnwillingToPerform",
+    "ConstraintViolation",
+    "NoSuchObject",
+    "InvalidDNSyntax",
+    "InsufficientAccessRights",
+)
+"""The bind results that mean rejection. A locked or passwordless account must look like an unknown user."""
 
 USERS = "({{.UserAttr}}={{.Username}})"
 GROUPS = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
-"""What finds people and their groups where the configuration does not say."""
+"""The default user and group filters."""
 
 
 class Directory(Place, frozen=True, kw_only=True):
-    """See `ldap._DIRECTORY`."""
+    """The LDAP configuration. `ldap_config.DIRECTORY` describes the fields."""
 
     binddn: str = ""
     bindpass: str = ""
@@ -68,10 +73,10 @@ class Directory(Place, frozen=True, kw_only=True):
         return _UPN if self.upndomain and attribute == "cn" else attribute
 
     def check(self) -> None:
-        """See Place."""
+        """Raise InvalidArgument for an invalid configuration."""
         super().check()
         if not self.userdn and not self.upndomain:
-            raise InvalidArgument("userdn is missing: say below which entry people are", field="userdn")
+            raise InvalidArgument("userdn is missing: set it to the base DN of the users", field="userdn")
         _render("userfilter", self.userfilter, {"UserAttr": self.userattr, "Username": "user"})
         _render("groupfilter", self.groupfilter, {"UserDN": "cn=user", "Username": "user"})
 
@@ -102,14 +107,14 @@ class _Entry(NamedTuple):
 
 
 def recognise(directory: Directory, name: str, password: str) -> Person | None:
-    """Who has this name and password; None when nobody has. Raises Unavailable when the directory cannot be asked."""
-    if not password:  # which many directories take for "nobody in particular", and answer with success
+    """Authenticate a user. Returns None for invalid credentials. Raises Unavailable if no server can be reached."""
+    if not password:  # many servers treat an empty password as an anonymous bind, which succeeds
         return None
     return _somewhere(directory, name, password)
 
 
 def look_up(directory: Directory, name: str) -> Person | None:
-    """Who has this name, for whoever has recognised them otherwise. Raises as `recognise`."""
+    """Look up a user who has been authenticated in another way. Raises as `recognise` does."""
     return _somewhere(directory, name, None)
 
 
@@ -120,45 +125,49 @@ def canonical_name(directory: Directory, name: str) -> str:
 
 
 def _somewhere(directory: Directory, name: str, password: str | None, *, alias_only: bool = False) -> Person | None:
-    """What the first server says that answers. password: None for one that nobody has to show."""
+    """Query the servers in order until one responds. password: None to skip the user's bind."""
     try:
         import ldap3
         from ldap3.core import exceptions
     except ImportError:
-        raise Unavailable("logins by LDAP need a library: pip install 'holdfast-secrets[ldap]' on every node") from None
+        raise Unavailable(
+            "LDAP logins need an optional library: pip install 'holdfast-secrets[ldap]' on every node"
+        ) from None
     reason = ""
     for url in directory.urls():
         try:
             return _asked(ldap3, directory, url, name, password, alias_only=alias_only)
         except _Refused:
-            raise Unavailable(
-                "the directory does not take binddn with bindpass: write the configuration anew"
-            ) from None
+            raise Unavailable("the LDAP server rejected binddn and bindpass: update the configuration") from None
         except (exceptions.LDAPException, OSError) as error:
             reason = describe_failure(error)
-    raise Unavailable(f"the directory cannot be asked: {reason}")
+    raise Unavailable(f"the LDAP server cannot be reached: {reason}")
 
 
 def _asked(
     ldap3: Any, directory: Directory, url: str, name: str, password: str | None, *, alias_only: bool
 ) -> Person | None:
-    waits_s = min(directory.request_timeout or WAITS_S, WAITS_S)
-    server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=waits_s)
+    timeout_s = min(directory.request_timeout or WAITS_S, WAITS_S)
+    server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=timeout_s)
     options = {
-        "receive_timeout": waits_s, "raise_exceptions": True, "read_only": True,
-        "auto_referrals": False, "auto_range": False, "check_names": False,
-    }  # fmt: skip
-    first = ldap3.Connection(server, **options)
+        "receive_timeout": timeout_s,
+        "raise_exceptions": True,
+        "read_only": True,
+        "auto_referrals": False,
+        "auto_range": False,
+        "check_names": False,
+    }
+    connection = ldap3.Connection(server, **options)
     try:
-        open_connection(first, directory)
+        open_connection(connection, directory)
         entry = None
         if directory.searches:
-            _search_as(ldap3, first, directory)
-            entry = _find(ldap3, first, directory, name)
+            _search_as(ldap3, connection, directory)
+            entry = _find(ldap3, connection, directory, name)
             if entry is None:
                 return None
             if alias_only:
-                return _identify(ldap3, first, directory, name, entry)
+                return _identify(ldap3, connection, directory, name, entry)
             dn = entry.dn
         elif directory.upndomain:
             dn = f"{name}@{directory.upndomain}"
@@ -166,32 +175,32 @@ def _asked(
             dn = f"{directory.userattr}={_in_dn(ldap3, name)},{directory.userdn}"
         try:
             if password is not None:
-                first.rebind(user=dn, password=password, authentication=ldap3.SIMPLE)
+                connection.rebind(user=dn, password=password, authentication=ldap3.SIMPLE)
         except tuple(getattr(ldap3.core.exceptions, f"LDAP{name}Result") for name in _NO):
             return None
-        if directory.binddn:  # who may see the groups
-            _search_as(ldap3, first, directory)
+        if directory.binddn:  # the user may lack permission to search for groups
+            _search_as(ldap3, connection, directory)
         if entry is None and directory.upndomain and directory.userdn:
-            entry = _find(ldap3, first, directory, name)
+            entry = _find(ldap3, connection, directory, name)
             if entry is None:
                 return None
         if entry is None:  # the name is part of the DN, so no other name leads to this entry
-            return Person(dn, _groups(ldap3, first, directory, [name], dn))
-        return _describe(ldap3, first, directory, name, entry)
+            return Person(dn, _groups(ldap3, connection, directory, [name], dn))
+        return _describe(ldap3, connection, directory, name, entry)
     finally:
-        left = first.socket
+        sock = connection.socket
         with suppress(ldap3.core.exceptions.LDAPException, OSError):
-            first.unbind()
-        if left is not None:  # which the library leaves open when a connection does not come about
-            left.close()
+            connection.unbind()
+        if sock is not None:  # ldap3 leaves the socket open after a failed connection attempt
+            sock.close()
 
 
 class _Refused(Exception):
-    """The directory does not let us search."""
+    """The LDAP server rejected the search account."""
 
 
 def _search_as(ldap3: Any, connection: Any, directory: Directory) -> None:
-    """Be who searches."""
+    """Bind as the search account, or anonymously if there is none."""
     who = ldap3.SIMPLE if directory.binddn else ldap3.ANONYMOUS
     try:
         connection.rebind(user=directory.binddn or None, password=directory.bindpass or None, authentication=who)

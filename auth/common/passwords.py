@@ -1,10 +1,10 @@
-"""Passwords as they are stored: Argon2id (RFC 9106), with its parameters beside every hash.
+"""Password hashing with Argon2id (RFC 9106). Each hash is stored with its parameters.
 
     stored = msgpack of: format, memory (KiB), iterations, lanes, salt, hash
 
-The parameters in force are those that OWASP's Password Storage Cheat Sheet recommends (19 MiB, 2 iterations, 1 lane):
-what a login costs a node is what an unauthenticated client can have it spend. Raising them here changes no stored hash;
-each is made anew when its password is next given.
+The current parameters are those of OWASP's Password Storage Cheat Sheet (19 MiB, 2 iterations, 1 lane). They are not
+higher because any unauthenticated client can make a node compute a hash. Raising them leaves stored hashes valid: each
+password is rehashed at its next login.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _FORMAT = 1
 
 
 class PasswordHash(Redacted, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """One stored hash. Its repr shows none of it."""
+    """A stored password hash. Its repr is redacted."""
 
     format: int
     memory_kib: int
@@ -39,11 +39,11 @@ class PasswordHash(Redacted, frozen=True, array_like=True, forbid_unknown_fields
 
     @property
     def current(self) -> bool:
-        """Whether it was made with the parameters in force."""
+        """Whether the hash uses the current parameters."""
         return (self.memory_kib, self.iterations, self.lanes) == (MEMORY_KIB, ITERATIONS, LANES)
 
     def well_formed(self) -> bool:
-        """Whether it can have been made here."""
+        """Return whether the format and the parameters are within the supported range."""
         return (
             self.format == _FORMAT
             and 8 * self.lanes <= self.memory_kib <= _MEMORY_KIB_MAX
@@ -55,20 +55,20 @@ class PasswordHash(Redacted, frozen=True, array_like=True, forbid_unknown_fields
 
 
 UNKNOWN = PasswordHash(_FORMAT, MEMORY_KIB, ITERATIONS, LANES, bytes(SALT_BYTES), bytes(HASH_BYTES))
-"""Stands for the hash of whoever is not known, so that they are refused after the same work. No password matches it:
-none that could be found gives 32 zero bytes."""
+"""The hash used for unknown users, so that rejecting them takes the same time. Finding a password that hashes to 32
+zero bytes is infeasible.
+"""
 
 
 def make(password: str, salt: bytes) -> PasswordHash:
-    """The hash of a password. salt: 16 fresh random bytes. Takes tens of milliseconds: for `compute`."""
+    """Hash a password with 16 fresh random bytes of salt. Takes tens of milliseconds: call it through `compute`."""
     made = _derive(unicodedata.normalize("NFC", password), salt, MEMORY_KIB, ITERATIONS, LANES)
     return PasswordHash(_FORMAT, MEMORY_KIB, ITERATIONS, LANES, salt, made)
 
 
 def matches(password: str, stored: PasswordHash) -> bool:
-    """Whether a password is the one of a hash. Takes as long as `make`; twice as long for one whose accents stand apart
-    from their letters, as some keyboards have it (NFD)."""
-    ways = dict.fromkeys((unicodedata.normalize("NFC", password), password))  # hashes of before are of what was sent
+    """Verify a password. Takes as long as `make`, or twice as long for a password that is not NFC-normalized."""
+    ways = dict.fromkeys((unicodedata.normalize("NFC", password), password))  # older hashes are not normalized
     parameters = stored.salt, stored.memory_kib, stored.iterations, stored.lanes
     return any(hmac.compare_digest(_derive(one, *parameters), stored.hash) for one in ways)
 

@@ -1,4 +1,4 @@
-"""What an auth method's people and groups may do, beside what others say of them: `users/` and `groups/`.
+"""Maps the users and groups of an external identity provider to policies.
 
 users/<name>, groups/<name>   an `Entry`
 """
@@ -17,14 +17,14 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument
 
-POLICIES: Mapping[str, Field] = {"policies": Policies("The policies.")}
-WITH_GROUPS: Mapping[str, Field] = {**POLICIES, "groups": Texts("More groups that they are in.")}
+POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.")}
+WITH_GROUPS: Mapping[str, Field] = {**POLICIES, "groups": Texts("Additional groups that the user belongs to.")}
 
-NAME = {"name": "The name; upper case counts as lower case."}
+NAME = {"name": "Username (case-insensitive)."}
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True):
-    """A user or a group, or the groups that somebody was seen in."""
+    """A user's or group's mapping, or the groups that a user had at the last login."""
 
     format: int = 1
     policies: tuple[str, ...] = ()
@@ -32,19 +32,21 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def named(ctx: HandlerContext) -> str:
-    """Whom a path names."""
+    """Return the name in the request path, in lower case."""
     return str(ctx.fields["name"]).lower()
 
 
 def is_plain(name: str) -> bool:
-    """Whether a name is written in the one way that counts. Servers take others for it, with more spaces or with
-    wide letters: each of them would be an identity, and a count of failed logins, of its own."""
+    """Return whether a name is normalized.
+
+    Servers ignore extra spaces and full-width letters, so each variant would get its own entity and lockout counter.
+    """
     plain = " ".join(unicodedata.normalize("NFKC", name).split())
     return name == plain and name.isprintable() and len(name.encode()) <= NAME_BYTES_MAX
 
 
 async def load(view: StorageView, path: str) -> Entry | None:
-    """What is stored of somebody or something; None for a name that no path can have, too."""
+    """Load an entry. Returns None if it does not exist or the name is invalid."""
     try:
         return await find(view, path, Entry)
     except InvalidArgument:
@@ -52,30 +54,31 @@ async def load(view: StorageView, path: str) -> Entry | None:
 
 
 async def policies_of(view: StorageView, groups: Sequence[str]) -> set[str]:
-    """What some groups may do."""
+    """Return the policies that are mapped to the groups."""
     found = [await load(view, f"groups/{group}") for group in groups if "/" not in group]
     return {policy for one in found if one is not None for policy in one.policies}
 
 
 class Entries(Records[Entry]):
-    """Users or groups, whichever kind names. members: of POLICIES or WITH_GROUPS, by their names in requests; "value"
-    stands for policies in Vault's older form. path: where they are, if not at their kind."""
+    """The user or group mappings. members: POLICIES, WITH_GROUPS, or "value" (Vault's older name for the policies).
+    path: the API path, if it differs from `kind`.
+    """
 
     def __init__(self, kind: str, members: Mapping[str, Field], about: str, *, path: str = "") -> None:
         super().__init__(Entry, kind, members, at=path or kind, one=kind.removesuffix("s"), many=kind, about=about)
 
     async def made(self, ctx: HandlerContext, view: StorageView, before: Entry | None) -> Made[Entry]:  # noqa: ARG002
-        """See Records."""
         given = {_MEMBER.get(name, name): ctx.data[name] for name in self.members}
         if "root" in given["policies"]:
-            raise InvalidArgument("an auth method gives no token the policy root", field=next(iter(self.members)))
+            raise InvalidArgument("an auth method cannot grant the root policy", field=next(iter(self.members)))
         return Entry(policies=given["policies"], groups=tuple(group.lower() for group in given.get("groups", ()))), ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
-        """See Records."""
         if "value" in self.members:
             return {"key": ctx.fields["name"], "value": ",".join(record.policies)}
-        groups = {"groups": ",".join(record.groups)} if "groups" in self.members else {}  # one text, as in Vault
+        groups = (
+            {"groups": ",".join(record.groups)} if "groups" in self.members else {}
+        )  # a comma-separated string, as in Vault
         return {"policies": list(record.policies), **groups}
 
 

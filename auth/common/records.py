@@ -1,5 +1,4 @@
-"""What an auth method keeps under names, such as roles and users: a record each in a folder of its view, and the paths
-that list, read, write and delete them."""
+"""Named records of an auth method, such as roles and users, with the paths that list, read, write and delete them."""
 
 from __future__ import annotations
 
@@ -27,68 +26,87 @@ NAME_BYTES_MAX = 256
 T = TypeVar("T", bound=msgspec.Struct)
 
 Made = tuple[T, Sequence[str]]
-"""A record, and what to warn of."""
+"""A record, and the warnings for the response."""
 
 
 class Records(ABC, Generic[T]):
-    """kind: the Struct that is stored, which has `format`. folder: where. members: what a write may say.
+    """A collection of named records.
 
-    at: below which path each one is. lists: where they are listed, if not there. one, many: what they are called;
-    about: what one is, for help. capture: how paths call the name, whose upper case counts as lower case unless
-    `exact`. creates: whether a policy has to allow "create" for those that are not there. count_max: how many there may
-    be; 0 for no limit. asks_outside: see OperationSpec."""
+    kind: the stored Struct, which has a `format` field. folder: the storage prefix. members: the write parameters.
+    at: the API path under which the records are. lists: the paths that list them, if not `at`.
+    one, many: the singular and plural noun for help and errors. about: the help of a record's path.
+    capture: the name of the path parameter. exact: whether names are case-sensitive.
+    creates: whether writing a new record needs the "create" capability. count_max: the record limit, or 0 for none.
+    asks_outside: see OperationSpec.
+    """
 
     def __init__(
-        self, kind: type[T], folder: str, members: Mapping[str, Field], *, at: str, one: str, many: str,
-        about: str = "", lists: Sequence[str] = (), capture: str = "name", exact: bool = False, creates: bool = False,
-        count_max: int = 0, asks_outside: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        kind: type[T],
+        folder: str,
+        members: Mapping[str, Field],
+        *,
+        at: str,
+        one: str,
+        many: str,
+        about: str = "",
+        lists: Sequence[str] = (),
+        capture: str = "name",
+        exact: bool = False,
+        creates: bool = False,
+        count_max: int = 0,
+        asks_outside: bool = False,
+    ) -> None:
         self.kind = kind
         self.folder = folder
         self.members = members
-        self.captures = {capture: "Its name." if exact else "Its name; upper case counts as lower case."}
+        self.captures = {capture: f"Name of the {one}." if exact else f"Name of the {one} (case-insensitive)."}
         self._at, self._lists = at, lists or (at,)
-        self._one, self._many, self._about = one, many, about or f"One of the {many}."
+        self._one, self._many, self._about = one, many, about or f"Manage one of the {many}."
         self._capture, self._exact, self._creates = capture, exact, creates
         self._count_max, self._asks_outside = count_max, asks_outside
 
     @abstractmethod
     async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> Made[T]:
-        """The record that a request asks for, given the one before. Raises InvalidArgument."""
+        """Build the record that a write requests, given the existing record. Raises InvalidArgument."""
 
     @abstractmethod
     async def shown(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:
-        """What is answered about one: nothing that is secret."""
+        """Return the response fields of a record, without secrets."""
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: T) -> None:
-        """Remove what else is kept of one that is deleted."""
+        """Delete the data that belongs to a deleted record."""
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
+        """Return the list path and the path of a single record."""
         listing = OperationSpec(self._list, f"List the {self._many}.", PAGING)
         operations = {
-            Operation.READ: OperationSpec(self._read, f"Read the {self._one}, without what is secret."),
+            Operation.READ: OperationSpec(self._read, f"Read the {self._one}. Secrets are omitted."),
             Operation.UPDATE: OperationSpec(
-                self._write, f"Make or change the {self._one}.", self.members, asks_outside=self._asks_outside
+                self._write, f"Create or update the {self._one}.", self.members, asks_outside=self._asks_outside
             ),
             Operation.DELETE: OperationSpec(self._delete, f"Delete the {self._one}."),
         }
         lists = {Operation.LIST: listing, Operation.READ: listing}
         return (
-            *(PathSpec(path, lists, f"All {self._many}.") for path in self._lists),
+            *(PathSpec(path, lists, f"List all {self._many}.") for path in self._lists),
             PathSpec(
-                f"{self._at}/{{{self._capture}}}", operations, self._about, captures=self.captures,
-                caseless=not self._exact, exists=self._exists if self._creates else None,
+                f"{self._at}/{{{self._capture}}}",
+                operations,
+                self._about,
+                captures=self.captures,
+                caseless=not self._exact,
+                exists=self._exists if self._creates else None,
             ),
-        )  # fmt: skip
+        )
 
     def named(self, ctx: HandlerContext) -> str:
-        """Which one a path names."""
+        """Return the record name in the request path."""
         name = ctx.fields[self._capture]
         return name if self._exact else name.lower()
 
     async def load(self, view: StorageView, name: str) -> T | None:
-        """One by its name; None, too, for a name that no path can have. Raises Corruption."""
+        """Load a record. Returns None if it does not exist or the name is invalid. Raises Corruption."""
         try:
             return await find(view, f"{self.folder}/{name}", self.kind) if name else None
         except InvalidArgument:
@@ -101,13 +119,13 @@ class Records(ABC, Generic[T]):
         return sorted(await view.list(self.folder, limit=limit))
 
     async def known(self, ctx: HandlerContext, view: StorageView) -> T:
-        """The one that a path names. Raises NotFound."""
+        """Load the record that the request path names. Raises NotFound."""
         if (found := await self.load(view, self.named(ctx))) is None:
-            raise NotFound(f"there is no {self._one} of this name")
+            raise NotFound(f"no {self._one} with this name exists")
         return found
 
     def put(self, view: StorageView, name: str, record: T) -> None:
-        """Store one."""
+        """Store a record."""
         view.put(f"{self.folder}/{name}", msgspec.msgpack.encode(record))
 
     async def _exists(self, ctx: HandlerContext, view: StorageView) -> bool:
@@ -123,11 +141,11 @@ class Records(ABC, Generic[T]):
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = self.named(ctx)
         if len(name.encode()) > NAME_BYTES_MAX:
-            raise InvalidArgument(f"a name is at most {NAME_BYTES_MAX} bytes long", field=self._capture)
+            raise InvalidArgument(f"the name must be at most {NAME_BYTES_MAX} bytes long", field=self._capture)
         before = await self.load(view, name)
         full = before is None and self._count_max and len(await view.list(self.folder, limit=self._count_max))
         if full and full >= self._count_max:
-            raise FailedPrecondition(f"there are {self._count_max} {self._many}, the most allowed: delete one")
+            raise FailedPrecondition(f"the limit of {self._count_max} {self._many} is reached: delete one first")
         record, warnings = await self.made(ctx, view, before)
         self.put(view, name, record)
         return Response(warnings=tuple(warnings))

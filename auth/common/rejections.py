@@ -1,4 +1,4 @@
-"""Logins that are refused: the node's log says why, and whoever tried learns nothing of it."""
+"""Rejected logins: the node logs the reason, and the client gets a generic error."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from holdfast.core.plugin.helpers.token_params import TokenParams
 
 
 class Refused(Exception):
-    """Somebody is not let in; the message says why, for operators. It quotes no secret and nothing that was sent."""
+    """A login is rejected. The message gives operators the reason, and quotes no secret and no client input."""
 
 
 def logs_in(told: str, recognise: Callable[[HandlerContext, StorageView], Awaitable[Login]]) -> Handler:
-    """The handler of a login. recognise: who it is; raises Refused. told: what everybody who is refused learns."""
+    """Create a login handler. recognise: authenticates the client or raises Refused. told: the generic error."""
 
     async def handle(ctx: HandlerContext, view: StorageView) -> Response:
         try:
@@ -37,16 +37,23 @@ def logs_in(told: str, recognise: Callable[[HandlerContext, StorageView], Awaita
 
 
 def login_path(
-    told: str, recognise: Callable[[HandlerContext, StorageView], Awaitable[Login]], members: Mapping[str, Field],
+    told: str,
+    recognise: Callable[[HandlerContext, StorageView], Awaitable[Login]],
+    members: Mapping[str, Field],
     help_: str,
-) -> PathSpec:  # fmt: skip
-    """The path of logins that name nobody. told, recognise: see `logs_in`. Nobody waits for another, since machines may
-    show the same proof. Where one counts once, a record says so, for which the second login is evaluated again."""
-    login = OperationSpec(logs_in(told, recognise), "Log in.", members, in_turn=False, asks_outside=True)
+) -> PathSpec:
+    """Create a `login` path that has no username in it. told, recognise: as in `logs_in`.
+
+    These logins are not serialized, because many machines may present the same credential. A single-use credential is
+    recorded in storage, so a concurrent second login conflicts and is evaluated again.
+    """
+    login = OperationSpec(
+        logs_in(told, recognise), "Log in and receive a token.", members, in_turn=False, asks_outside=True
+    )
     return PathSpec("login", {Operation.UPDATE: login}, help_, unauthenticated=True)
 
 
 def check_network(ctx: HandlerContext, params: TokenParams) -> None:
-    """Raise Refused for a login from where there is none."""
+    """Raise Refused if the client's address is outside token_bound_cidrs."""
     if not contained(ctx.remote_address, params.token_bound_cidrs):
-        raise Refused("token_bound_cidrs leaves out where it comes from")
+        raise Refused("the client's address is not in token_bound_cidrs")

@@ -1,4 +1,4 @@
-"""What an auth method is configured with: one record, which is written whole at one path."""
+"""An auth method's configuration: one record at one path."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ T = TypeVar("T")
 
 
 class Settings(Generic[T]):
-    """kind: the Struct that is stored, which has `format`. members: what requests may set.
+    """A configuration record and its path.
 
-    make: the record that a request asks for, given the one before; raises InvalidArgument. show: what is answered, so
-    without secrets. path: where it is written and stored. default: stands for one that nobody has written. deletes:
-    whether it can be deleted, as in Vault. stays: what is left as it was when a request does not name it, by members;
-    None for a configuration that is written whole, as Vault has some."""
+    kind: the stored Struct, which has a `format` field. members: the write parameters.
+    make: builds the record from a request and the existing record; raises InvalidArgument.
+    show: returns the response fields, without secrets. path: the API and storage path.
+    default: used until a record is written. deletes: whether the path supports delete, as in Vault.
+    stays: returns the values that omitted parameters keep. If None, a write replaces the whole record, as some of
+        Vault's do.
+    """
 
     def __init__(
         self,
@@ -49,33 +52,36 @@ class Settings(Generic[T]):
         self._stays = stays
 
     def spec(self) -> PathSpec:
-        """See Engine.paths."""
-        help_, members = "Write it.", self._members
+        """Return the configuration's path."""
+        help_, members = "Replace the configuration.", self._members
         if self._stays is not None:
-            help_, members = "Write it, or change what is sent.", changes(members)
+            help_, members = (
+                "Create or update the configuration. Omitted parameters keep their values.",
+                changes(members),
+            )
         operations = {
-            Operation.READ: OperationSpec(self._read, "Read it, without secrets."),
+            Operation.READ: OperationSpec(self._read, "Read the configuration. Secrets are omitted."),
             Operation.UPDATE: OperationSpec(self._write, help_, members, asks_outside=self._asks_outside),
         }
         if self._deletes:
-            operations[Operation.DELETE] = OperationSpec(self._delete, "Delete it.")
+            operations[Operation.DELETE] = OperationSpec(self._delete, "Delete the configuration.")
         return PathSpec(self._path, operations, self._help)
 
     async def find(self, view: StorageView) -> T | None:
-        """The record, or its default."""
+        """Return the stored record, or the default."""
         return await find(view, self._path, self._kind) or self._default
 
     async def load(self, view: StorageView) -> T:
-        """The record. Raises FailedPrecondition when there is none."""
+        """Return the record. Raises FailedPrecondition if there is none."""
         found = await self.find(view)
         if found is None:
-            raise FailedPrecondition(f"the auth method has no configuration: write to its path {self._path}")
+            raise FailedPrecondition(f"the auth method is not configured: write to its path {self._path}")
         return found
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (the contract's form)
         found = await self.find(view)
         if found is None:
-            raise NotFound("the auth method has no configuration")
+            raise NotFound("the auth method is not configured")
         return Response(data=self._show(found))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:

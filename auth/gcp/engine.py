@@ -1,11 +1,12 @@
-"""`gcp`: a service account or an instance of Google Cloud logs in with a signed token. Names and meanings are Vault's;
-what an instance is, its token says itself. Google's API is asked for keys, and for labels and groups where a role wants
-them (`instances.py`).
+"""The `gcp` auth method: a service account or Compute Engine instance logs in with a signed JWT. The API is Vault's.
 
-config           where keys are, and whose identity a login is
-google           Google's own keys
-accounts/<id>    those of a service account
-roles/<name>     which accounts or instances, and what their tokens are like
+The JWT itself identifies an instance. Google's API is contacted for keys, and for labels and instance groups if a role
+requires them (`instances.py`).
+
+config           the API endpoints, credentials and alias settings
+google           Google's fetched JWKS
+accounts/<id>    a service account's fetched JWKS
+roles/<name>     the accepted accounts or instances, and the token parameters
 """
 
 from __future__ import annotations
@@ -41,46 +42,58 @@ from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.names import scan
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
-_REFUSED = "the token is not one of an account or instance that this role takes, or it has ended"
+_REFUSED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
 
 _DOMAIN = ".iam.gserviceaccount.com"
 ISSUERS = ("https://accounts.google.com", "accounts.google.com")
 
 MAX_EXP_S = 15 * 60
-"""How long a service account's own token may be valid where the role does not say, in seconds."""
+"""The default of max_jwt_exp, in seconds."""
 
 _CONFIG: Mapping[str, Field] = {
     "custom_endpoint": Object(
-        "api: where keys are, such as https://www.googleapis.com. compute: where instances are known, such as"
-        " https://compute.googleapis.com.",
-        members={"api": Text("Its URL.", required=True), "compute": Text("Its URL.")},
+        "Google API endpoints. api serves the signing keys, such as https://www.googleapis.com. compute is"
+        " the Compute Engine API, such as https://compute.googleapis.com.",
+        members={"api": Text("Base URL of the endpoint.", required=True), "compute": Text("Base URL of the endpoint.")},
         required=True,
     ),
     "credentials": JsonText(
-        "The key of a service account that may see instances: the file that Google gives.", secret=True, default=None
+        "JSON key file of a service account that can read Compute Engine instances.", secret=True, default=None
     ),
-    "iam_alias": Text("Whose identity an account's login is.", choices=("role_id", "unique_id"), default="role_id"),
-    "gce_alias": Text("Whose an instance's is.", choices=("role_id", "instance_id"), default="role_id"),
+    "iam_alias": Text("Source of the entity alias for iam roles.", choices=("role_id", "unique_id"), default="role_id"),
+    "gce_alias": Text(
+        "Source of the entity alias for gce roles.", choices=("role_id", "instance_id"), default="role_id"
+    ),
 }
 _ROLE: Mapping[str, Field] = {
-    "type": Text("iam: service accounts; gce: instances.", choices=("iam", "gce"), default=None),
-    "bound_service_accounts": Texts("The account, by its address or id, one of these; * for any.", default=None),
-    "bound_projects": Texts("The project, one of these.", default=None),
-    "bound_zones": Texts("The instance's zone, one of these.", default=None),
-    "bound_regions": Texts("Or its region.", default=None),
-    "max_jwt_exp": Duration("How long an account's own token may be valid; an hour at most.", maximum=3600),
-    "allow_gce_inference": Boolean("Whether an instance logs in as its account."),
-    "bound_instance_groups": Texts("A group that the instance is in, one of these.", default=None),
-    "bound_labels": Texts("Labels that it must have, all of these, as KEY:VALUE.", default=None),
+    "type": Text(
+        "Type of role: iam for service accounts, or gce for Compute Engine instances.",
+        choices=("iam", "gce"),
+        default=None,
+    ),
+    "bound_service_accounts": Texts(
+        "Email addresses or IDs of the service accounts that can log in, or * for all.", default=None
+    ),
+    "bound_projects": Texts(
+        "Project IDs. The service account or instance must belong to one of the projects.", default=None
+    ),
+    "bound_zones": Texts("Zones. The instance must run in one of them.", default=None),
+    "bound_regions": Texts("Regions. The instance must run in one of them.", default=None),
+    "max_jwt_exp": Duration(
+        "Maximum remaining validity of a JWT that a service account signed itself, at most one hour.", maximum=3600
+    ),
+    "allow_gce_inference": Boolean("Allow an instance to log in to an iam role as its service account."),
+    "bound_instance_groups": Texts("Instance groups. The instance must be in at least one of them.", default=None),
+    "bound_labels": Texts("Labels, as KEY:VALUE. The instance must have all of them.", default=None),
 }
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("The role.", required=True),
-    "jwt": Text("The token.", bytes_max=64 * 1024, required=True, secret=True),
+    "role": Text("Name of the role to log in with.", required=True),
+    "jwt": Text("JWT signed by Google or by the service account.", bytes_max=64 * 1024, required=True, secret=True),
 }
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """See _CONFIG."""
+    """The mount's configuration. `_CONFIG` describes the fields."""
 
     format: int = 1
     api: str
@@ -91,7 +104,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """See _ROLE. role_id: stands for it in identities."""
+    """A role. `_ROLE` describes the fields. role_id: the default entity alias."""
 
     type: str = ""
     role_id: str = ""
@@ -106,27 +119,27 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 class GcpMethod:
-    """See the module."""
+    """The `gcp` auth method."""
 
-    help = "Logins of service accounts and instances of Google Cloud."
+    help = "Authenticate Google Cloud service accounts and Compute Engine instances."
 
     kind = "auth"
 
     type = "gcp"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
             *_ROLES.paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Logs an account or an instance in."),
+            login_path(_REFUSED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
         )
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """See RenewsHolders: by what the token of the login said, the role as it is now, and the instance, where that
-        wants more of it and Google answers."""
+        """Re-evaluate a login for token renewal: check its recorded claims against the current role, and the instance's
+        labels and groups if Google responds.
+        """
         login, role = await _ROLES.login_now(metadata, view, _check), await _ROLES.load(view, metadata.get("role", ""))
         try:
             if login is not None and role is not None:
@@ -134,7 +147,7 @@ class GcpMethod:
         except Refused:
             return None
         except Unavailable:
-            pass  # what was known at the login counts
+            pass  # an outage must not end tokens
         return login
 
 
@@ -156,36 +169,38 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 async def _said(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, token: str
 ) -> tuple[Mapping[str, Any], Mapping[str, str]]:
-    """What a token says, and of whom. Raises Refused.
+    """Verify a JWT and return its claims and the login's metadata. Raises Refused.
 
-    An account's own token is signed with its key. Whose that may be, the role says: nobody else's key is fetched."""
+    For a self-signed JWT, keys are fetched only if the role names the service account explicitly.
+    """
     try:
         shown = jwt.decode(token, options={"verify_signature": False})
     except jwt.PyJWTError:
-        raise Refused("it is no token that can be read") from None
+        raise Refused("the JWT is malformed") from None
     if shown.get("iss") in ISSUERS:
         keys = key_source.Config(jwks_url=f"{config.api}/oauth2/v3/certs", algorithms=("RS256", "ES256"))
         said = await key_source.verified_claims(ctx, view, keys, token, kept="google")
         return said, _of_google(said)
     account = next((one for one in role.bound_service_accounts if one == shown.get("sub") and one != "*"), "")
     if role.type != "iam" or not account:
-        raise Refused("it is an account's own token, and bound_service_accounts does not name the account")
+        raise Refused("the JWT is self-signed, and bound_service_accounts does not name its service account")
     place = f"{config.api}/service_accounts/v1/jwk/{quote(account, safe='@')}"
     said = await key_source.verified_claims(
         ctx, view, key_source.Config(jwks_url=place, algorithms=("RS256",)), token, kept=f"accounts/{account}"
     )
     expires = said.get("exp")
     if not isinstance(expires, int | float) or expires > ctx.now.timestamp() + role.max_jwt_exp + claims.SKEW_S:
-        raise Refused("it is valid for longer than max_jwt_exp")
+        raise Refused("the JWT is valid for longer than max_jwt_exp")
     by_address = "@" in account
     return said, {
-        "service_account_id": account, "service_account_email": account if by_address else "",
+        "service_account_id": account,
+        "service_account_email": account if by_address else "",
         "project_id": _project(account),
-    }  # fmt: skip
+    }
 
 
 def _of_google(said: Mapping[str, Any]) -> Mapping[str, str]:
-    """Whom a token of Google's is of: an account, and the instance that it was given to."""
+    """Return the service account, and the instance if any, that a Google-signed JWT identifies."""
     email = str(said.get("email", "")) if said.get("email_verified") is True else ""
     found = {"service_account_id": str(said.get("sub", "")), "service_account_email": email}
     google = said.get("google")
@@ -197,13 +212,13 @@ def _of_google(said: Mapping[str, Any]) -> Mapping[str, str]:
 
 
 def _project(address: str) -> str:
-    """The project that a service account belongs to; "" where its address does not say."""
+    """Return the project in a service account's email address, or "" if it contains none."""
     domain = address.partition("@")[2]
     return domain.removesuffix(_DOMAIN) if domain.endswith(_DOMAIN) else ""
 
 
 def _audiences(said: Mapping[str, Any], role: str) -> tuple[str, ...]:
-    """Those of a token that are for a role: vault/ROLE, with any address before it."""
+    """Return the accepted audiences for a role: vault/ROLE, with any URL prefix that the JWT uses."""
     given = said.get("aud")
     listed = given if isinstance(given, list) else [given]
     wanted = f"vault/{role}"
@@ -213,30 +228,32 @@ def _audiences(said: Mapping[str, Any], role: str) -> tuple[str, ...]:
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
-    """Raise Refused unless a role takes somebody."""
+    """Raise Refused unless the role accepts the service account or instance."""
     inferred = "instance_id" in metadata
     if role.type == "gce" and not inferred:
-        raise Refused("it is not the token of an instance: ask for one with format=full")
+        raise Refused("the JWT does not identify an instance: request it with format=full")
     if role.type == "iam" and inferred and not role.allow_gce_inference:
-        raise Refused("it is the token of an instance, and allow_gce_inference is false")
+        raise Refused("the JWT identifies an instance, and allow_gce_inference is false")
     accounts = role.bound_service_accounts
     if accounts and not {metadata["service_account_id"], metadata["service_account_email"], "*"} & set(accounts):
-        raise Refused("bound_service_accounts leaves it out")
+        raise Refused("the service account does not match bound_service_accounts")
     zone = metadata.get("zone", "")
     for member, value in (("projects", metadata["project_id"]), ("zones", zone), ("regions", zone.rpartition("-")[0])):
         allowed = getattr(role, f"bound_{member}")
         if allowed and value not in allowed:
-            raise Refused(f"bound_{member} leaves it out")
+            raise Refused(f"the JWT does not match bound_{member}")
 
 
 async def _check_instance(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, metadata: Mapping[str, str]
 ) -> None:
-    """Raise Refused unless an instance has what its token does not say. Raises Unavailable."""
+    """Raise Refused unless the instance has the role's labels and instance groups. Raises Unavailable."""
     if not (role.bound_labels or role.bound_instance_groups):
         return
     if config.credentials is None or not config.compute:
-        raise Refused("instances have to be asked about: write credentials and custom_endpoint's compute to config")
+        raise Refused(
+            "the role needs the Compute Engine API: write credentials and custom_endpoint's compute to config"
+        )
     asking = await view.parsed("config", key_source.Asking)
     token = await asking.provider(ctx, gcp_instances.access_token, config.credentials, ctx.now)
     shown = gcp_instances.Place(*(metadata[name] for name in ("project_id", "zone", "instance_name", "instance_id")))
@@ -248,16 +265,18 @@ def _check_role(role: Role) -> Sequence[str]:
     if not role.type:
         raise InvalidArgument("type is missing: iam for service accounts, gce for instances", field="type")
     if not all(":" in label for label in role.bound_labels):
-        raise InvalidArgument("bound_labels holds one that is not KEY:VALUE", field="bound_labels")
+        raise InvalidArgument("each entry of bound_labels must have the form KEY:VALUE", field="bound_labels")
     if role.type == "iam":
         if not role.bound_service_accounts:
             raise InvalidArgument("bound_service_accounts is missing", field="bound_service_accounts")
         for member in ("bound_zones", "bound_regions", "bound_labels", "bound_instance_groups"):
             if getattr(role, member):
-                raise InvalidArgument(f"{member} is for instances: set type=gce", field=member)
+                raise InvalidArgument(f"{member} applies only to instances: set type=gce", field=member)
     anybody = not role.bound_service_accounts or "*" in role.bound_service_accounts
     if anybody and not role.bound_projects:
-        raise InvalidArgument("the role would take anybody at Google: give bound_projects", field="bound_projects")
+        raise InvalidArgument(
+            "the role would accept any Google Cloud identity: set bound_projects", field="bound_projects"
+        )
     return ()
 
 
@@ -272,15 +291,20 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
     if ctx.data["credentials"] is not None:
         credentials = gcp_instances.read_credentials(ctx.data["credentials"]) if ctx.data["credentials"] else None
     elif before is not None and credentials is not None and places.get("compute", "") != before.compute:
-        raise InvalidArgument("credentials are missing: send them whenever compute changes", field="credentials")
+        raise InvalidArgument(
+            "credentials is missing: send it whenever the compute endpoint changes", field="credentials"
+        )
     aliases = {name: ctx.data[name] or "role_id" for name in ("iam_alias", "gce_alias")}
     view.delete("google")
     async for name in scan(view, "accounts"):
         view.delete(f"accounts/{name}")
     return Config(
-        api=places["api"], compute=places.get("compute", ""), credentials=credentials, iam_alias=aliases["iam_alias"],
+        api=places["api"],
+        compute=places.get("compute", ""),
+        credentials=credentials,
+        iam_alias=aliases["iam_alias"],
         gce_alias=aliases["gce_alias"],
-    )  # fmt: skip
+    )
 
 
 def _stays(config: Config) -> dict[str, Any]:
@@ -293,13 +317,18 @@ def _shown(config: Config) -> dict[str, Any]:
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _shown, help="Where keys are, and whose identity a login is.", stays=_stays
+    Config,
+    _CONFIG,
+    _made,
+    _shown,
+    help="Configure the Google API endpoints, the credentials and the entity aliases.",
+    stays=_stays,
 )
 
 
 class _Roles(Roles[Role]):
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
-        """See Records. Labels are an object, as in Vault."""
+        """Return the response fields. bound_labels is an object, as in Vault."""
         labels = dict(one.split(":", 1) for one in record.bound_labels)
         return {**await super().shown(ctx, view, record), "bound_labels": labels}
 

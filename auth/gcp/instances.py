@@ -1,5 +1,4 @@
-"""What Google Cloud knows of an instance beside what its token says: its labels, and the groups that it is in. These
-functions block."""
+"""Looks up an instance's labels and instance groups in the Compute Engine API. These functions block."""
 
 from __future__ import annotations
 
@@ -23,7 +22,7 @@ _TOKEN_S = 3600
 
 
 class Credentials(Redacted, frozen=True, kw_only=True):
-    """Who asks: what a credentials file says."""
+    """The fields of a service account key file."""
 
     client_email: str
     private_key: str
@@ -32,7 +31,7 @@ class Credentials(Redacted, frozen=True, kw_only=True):
 
 
 def read_credentials(text: str) -> Credentials:
-    """What a credentials file says. Raises InvalidArgument."""
+    """Parse a service account key file. Raises InvalidArgument."""
     try:
         found = msgspec.json.decode(text, type=Credentials)
         assertion(found, datetime.fromtimestamp(0))  # noqa: DTZ006  (any will do)
@@ -47,26 +46,30 @@ def read_credentials(text: str) -> Credentials:
 
 
 def assertion(credentials: Credentials, now: datetime) -> str:
-    """What an access token is asked for with (RFC 7523)."""
+    """Sign the JWT assertion that is exchanged for an access token (RFC 7523)."""
     at = int(now.timestamp())
     claims = {
-        "iss": credentials.client_email, "scope": _SCOPE, "aud": credentials.token_uri, "iat": at, "exp": at + _TOKEN_S,
-    }  # fmt: skip
+        "iss": credentials.client_email,
+        "scope": _SCOPE,
+        "aud": credentials.token_uri,
+        "iat": at,
+        "exp": at + _TOKEN_S,
+    }
     return jwt.encode(claims, credentials.private_key, "RS256", headers={"kid": credentials.private_key_id})
 
 
 def access_token(credentials: Credentials, now: datetime) -> str:
-    """Raises Unavailable."""
+    """Obtain an access token. Raises Unavailable."""
     body = urlencode({"grant_type": _GRANT, "assertion": assertion(credentials, now)})
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
     found = ask(_WHO, credentials.token_uri, "", body, form).get("access_token")
     if not isinstance(found, str):
-        raise Unavailable("Google Cloud gives no token for the credentials in config")
+        raise Unavailable("Google Cloud returned no access token for the credentials in config")
     return found
 
 
 class Place(NamedTuple):
-    """Which instance it is, by what its token has said."""
+    """Identifies an instance, as its JWT does."""
 
     project: str
     zone: str
@@ -75,27 +78,29 @@ class Place(NamedTuple):
 
 
 def check(compute: str, token: str, shown: Place, labels: Sequence[str], groups: Sequence[str]) -> None:
-    """Raise Refused unless an instance has some labels, and is in one of some groups where there are any. compute:
-    where the API is. Raises Unavailable."""
+    """Raise Refused unless the instance has all `labels` and, if `groups` is not empty, is in one of them.
+
+    compute: the base URL of the API. Raises Unavailable.
+    """
     project = f"{compute}/compute/v1/projects/{quote(shown.project, safe=':')}"
     zone, name = quote(shown.zone, safe=""), quote(shown.name, safe="")
     headers = (("Authorization", f"Bearer {token}"),)
     found = ask(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
-    if str(found.get("id", "")) != shown.id:  # another may have its name by now
-        raise Refused("Google Cloud does not know the instance")
+    if str(found.get("id", "")) != shown.id:  # the name may have been reused
+        raise Refused("the instance does not exist in Google Cloud")
     has = {f"{key}:{value}" for key, value in (found.get("labels") or {}).items()}
     if missing := [label for label in labels if label not in has]:
-        raise Refused(f"bound_labels wants {missing[0]}, and the instance has another or none")
+        raise Refused(f"the instance lacks the label {missing[0]} of bound_labels")
     own = str(found.get("selfLink", ""))
     places = (f"zones/{zone}", f"regions/{zone.rpartition('-')[0]}")
     if groups and not any(
         own in _members(f"{project}/{place}", group, own, headers) for group in groups for place in places
     ):
-        raise Refused("bound_instance_groups holds none of its groups")
+        raise Refused("the instance is in none of bound_instance_groups")
 
 
 def _members(place: str, group: str, instance: str, headers: Sequence[tuple[str, str]]) -> Sequence[Any]:
-    """The instances of a group, as far as they are this one."""
+    """List the members of an instance group, filtered to the given instance."""
     only = urlencode({"filter": f"instance eq {instance}"})
     asked = f"{place}/instanceGroups/{quote(group, safe='')}/listInstances?{only}"
     found = ask(_WHO, asked, "", "{}", headers, (404,)).get("items")

@@ -1,5 +1,4 @@
-"""`jwt` and `oidc`: who has a signed token of somebody that the configuration trusts logs in with it, or fetches one in
-a browser."""
+"""The `jwt` and `oidc` auth methods: log in with a JWT from a trusted issuer, or through an OIDC provider."""
 
 from holdfast.auth.jwt.engine import JwtMethod, OidcMethod
 

@@ -1,5 +1,6 @@
-"""Logins without a browser: somebody types a code on another device, and whoever waits here asks until then (RFC 8628).
-As in `browser.py`, what belongs to a login travels with it, sealed.
+"""The OAuth device flow (RFC 8628): the user enters a code on another device while the client polls.
+
+As in `browser.py`, the pending login is carried in the encrypted `state` parameter.
 """
 
 from __future__ import annotations
@@ -17,22 +18,24 @@ from holdfast.core.plugin import Field, HandlerContext, StorageView, Text
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 POLL: Mapping[str, Field] = {
-    "state": Text("As at the beginning.", required=True, bytes_max=8192),
-    "client_nonce": Text("As at the beginning."),
+    "state": Text(
+        "The value of the same name from the oidc/auth_url step of this login.", required=True, bytes_max=8192
+    ),
+    "client_nonce": Text("The value of the same name from the oidc/auth_url step of this login."),
 }
 _GRANT = "urn:ietf:params:oauth:grant-type:device_code"
 _INTERVAL_S = 5
 
 
 class State(browser.AnyState, frozen=True):
-    """A login on another device. code: what the provider knows it by."""
+    """A pending device login. code: the provider's device code."""
 
     role: str
     code: str
 
 
 async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: str, role: Role) -> dict[str, Any]:
-    """Where somebody is to log in, with which code, and how often to ask whether they have. Raises Unavailable."""
+    """Start a login and return the verification URL, user code, poll interval and state. Raises Unavailable."""
     place = await _endpoint(ctx, view, config, "device_authorization_endpoint")
     body = (("client_id", config.client_id), ("scope", browser.scopes(role)))
     found = await ctx.compute(browser.posted, place, config, body)
@@ -42,29 +45,33 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         shown = str(found.get("verification_uri_complete") or found["verification_uri"]), str(found["user_code"])
         every_s = int(found.get("interval", _INTERVAL_S))
     except (KeyError, TypeError, ValueError):
-        raise Unavailable("the provider gives no code to log in with: see that it lets this client do so") from None
+        raise Unavailable(
+            "the provider returned no device code: check that it allows the device flow for this client"
+        ) from None
     url = check_url(shown[0], "oidc_discovery_url")
     sealed = browser.sealed(ctx, config, state)
     return {"auth_url": url, "user_code": shown[1], "poll_interval": str(every_s), "state": sealed}
 
 
 async def polled(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[str, str]:
-    """The role of a login, and the token that the provider gives for it. Raises FailedPrecondition while nobody has
-    logged in, Refused and Unavailable."""
+    """Poll the provider and return the role name and the ID token.
+
+    Raises FailedPrecondition while authorization is pending, Refused or Unavailable.
+    """
     state = browser.opened(ctx, config, State)
     place = await _endpoint(ctx, view, config, "token_endpoint")
     body = (("grant_type", _GRANT), ("device_code", state.code), ("client_id", config.client_id))
     found = await ctx.compute(browser.posted, place, config, body)
     problem = found.get("error")
     if problem in ("authorization_pending", "slow_down"):
-        raise FailedPrecondition(f"{problem}: nobody has logged in yet; ask again in a few seconds")
+        raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
     if not isinstance(found.get("id_token"), str):
-        raise Refused("the provider refused the login, or its code has ended")
+        raise Refused("the provider denied the login, or the device code has expired")
     return state.role, found["id_token"]
 
 
 async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> str:
     place = str((await key_source.described(ctx, view, config)).get(name, ""))
     if not place:
-        raise Unavailable(f"the provider has no {name}: it does not log people in on other devices")
+        raise Unavailable(f"the provider has no {name}, so it does not support the device flow")
     return check_url(place, "oidc_discovery_url")

@@ -1,10 +1,10 @@
-"""Roles, the configuration, and logins with tokens that others have signed (RFC 7519). Names and meanings are Vault's.
+"""The configuration, roles and logins of the `jwt` and `oidc` auth methods (RFC 7519). The API is Vault's.
 
-config         where keys come from (`key_source.Config`)
-keys           those that were fetched (`key_source.Fetched`)
+config         the key source (`key_source.Config`)
+keys           the fetched JWKS (`key_source.Fetched`)
 roles/<name>   a role (`claims.Role`)
 
-Who is refused learns no more than that; `explain/<role>` says why, to those whose policies allow it.
+A rejected client gets a generic error. `explain/<role>` gives the reason to callers whose policies allow it.
 """
 
 from __future__ import annotations
@@ -41,66 +41,87 @@ from holdfast.core.plugin import (
 )
 from holdfast.proto.errors import InvalidArgument
 
-_REFUSED = "the token is not signed by somebody who is trusted, has ended, or is not for this role"
+_REFUSED = "the JWT is expired, is not signed by a trusted issuer, or does not match the role"
 
 _PEM_BYTES_MAX = 64 * 1024
 
 _SAID = ":said"
-"""Under which name a login's `claims.Said` is known, as JSON."""
+"""The key of `Login.known` that records the login's `claims.Said`, as JSON."""
 
 CONFIG: Mapping[str, Field] = {
-    "jwks_url": Text("Where the keys are (RFC 7517)."),
-    "jwks_ca_pem": Text("Whom to trust in asking there.", bytes_max=_PEM_BYTES_MAX),
-    "oidc_discovery_url": Text("Or the URL of a provider that says where its keys are."),
-    "oidc_discovery_ca_pem": Text("Whom to trust in asking there.", bytes_max=_PEM_BYTES_MAX),
-    "jwt_validation_pubkeys": Texts("Or the public keys themselves, in PEM."),
-    "bound_issuer": Text("What tokens must have as iss."),
-    "jwt_supported_algs": Texts("The algorithms that are allowed.", choices=ALGORITHMS),
-    "default_role": Text("The role of logins that name none."),
-    "oidc_client_id": Text("What the provider knows us by, for logins in a browser."),
-    "oidc_client_secret": Text("The secret that goes with it.", secret=True),
-    "namespace_in_state": Boolean("Taken for Vault's clients: it always is."),
+    "jwks_url": Text("URL of the issuer's JWKS (RFC 7517). Set exactly one key source."),
+    "jwks_ca_pem": Text(
+        "PEM-encoded CA certificates that verify the issuer's HTTPS server. Defaults to the system's CAs.",
+        bytes_max=_PEM_BYTES_MAX,
+    ),
+    "oidc_discovery_url": Text(
+        "Issuer URL for OIDC discovery, without /.well-known/openid-configuration. Set exactly one key source."
+    ),
+    "oidc_discovery_ca_pem": Text(
+        "PEM-encoded CA certificates that verify the issuer's HTTPS server. Defaults to the system's CAs.",
+        bytes_max=_PEM_BYTES_MAX,
+    ),
+    "jwt_validation_pubkeys": Texts("PEM-encoded public keys that verify JWTs. Set exactly one key source."),
+    "bound_issuer": Text("Required value of the iss claim."),
+    "jwt_supported_algs": Texts("Allowed signing algorithms.", choices=ALGORITHMS),
+    "default_role": Text("Role to use if a login names none."),
+    "oidc_client_id": Text("OAuth client ID for OIDC logins."),
+    "oidc_client_secret": Text("OAuth client secret for OIDC logins.", secret=True),
+    "namespace_in_state": Boolean("Accepted for compatibility with Vault and ignored: it is always true."),
 }
 ROLE: Mapping[str, Field] = {
-    "role_type": Text("jwt: logins with a token; oidc: in a browser.", choices=("jwt", "oidc"), default=None),
+    "role_type": Text(
+        "Type of login: jwt (the client presents a JWT) or oidc (the user logs in at the provider).",
+        choices=("jwt", "oidc"),
+        default=None,
+    ),
     "callback_mode": Text(
-        "client: the browser comes back to whoever began; device: somebody types a code on another device.",
+        "OIDC flow: client (the browser is redirected to the client) or device (the user enters a code on"
+        " another device).",
         choices=("client", "device"),
         default=None,
     ),
-    "allowed_redirect_uris": Texts("Where the provider may send browsers, for oidc.", default=None),
-    "oidc_scopes": Texts("What the provider is asked for beside openid.", default=None),
-    "user_claim": Text("The claim that says who it is.", default=None),
-    "bound_audiences": Texts("Of aud, one of these.", default=None),
-    "bound_subject": Text("What sub must be.", default=None),
-    "bound_claims": Object("Claims, by name or JSON pointer, and what they may be.", count_max=64),
-    "bound_claims_type": Text(
-        "Whether a * in them stands for anything: glob.", choices=("string", "glob"), default=None
+    "allowed_redirect_uris": Texts("Allowed values of redirect_uri in OIDC logins.", default=None),
+    "oidc_scopes": Texts("OIDC scopes to request in addition to openid.", default=None),
+    "user_claim": Text("Claim that identifies the user and becomes the entity alias.", default=None),
+    "bound_audiences": Texts("Accepted audiences. The aud claim must contain at least one of them.", default=None),
+    "bound_subject": Text("Required value of the sub claim.", default=None),
+    "bound_claims": Object(
+        "Required claims: a map from claim name or JSON pointer to the accepted values.", count_max=64
     ),
-    "groups_claim": Text("The claim that lists groups.", default=None),
-    "claim_mappings": Object("Claims that are kept with the token, and under which names.", values=Text("A name.")),
-    "clock_skew_leeway": Duration("How far clocks may differ; a minute when 0."),
-    "expiration_leeway": Duration("How long a token without exp is valid; 150 s when 0."),
-    "not_before_leeway": Duration("How long before its end one without nbf begins; 150 s when 0."),
+    "bound_claims_type": Text(
+        "How bound_claims values are matched: string (exactly) or glob (* matches any characters).",
+        choices=("string", "glob"),
+        default=None,
+    ),
+    "groups_claim": Text("Claim that lists the user's groups, which become group aliases.", default=None),
+    "claim_mappings": Object(
+        "Claims to copy into token metadata: a map from claim name or JSON pointer to metadata key.",
+        values=Text("Metadata key."),
+    ),
+    "clock_skew_leeway": Duration("Allowed clock skew. 0 means 60 seconds."),
+    "expiration_leeway": Duration("Validity of a JWT that has no exp claim. 0 means 150 seconds."),
+    "not_before_leeway": Duration(
+        "How long before its expiration a JWT without nbf and iat becomes valid. 0 means 150 seconds."
+    ),
 }
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("The role."),
-    "jwt": Text("The token.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
+    "role": Text("Name of the role to log in with. Defaults to default_role."),
+    "jwt": Text("Signed JWT.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
 }
 _EXPLAIN = {"jwt": _LOGIN["jwt"]}
 
 
 class JwtMethod:
-    """See the module."""
+    """The `jwt` auth method."""
 
-    help = "Logins with tokens that others have signed (JWT)."
+    help = "Authenticate with a JWT from a trusted issuer."
 
     kind = "auth"
 
     type = "jwt"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             _SETTINGS.spec(),
             *_ROLES.paths(),
@@ -108,22 +129,26 @@ class JwtMethod:
                 "explain/{role}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        _explain, "Say why a token is refused.", _EXPLAIN, in_turn=False, asks_outside=True
+                        _explain,
+                        "Check a JWT against the role, and return the reason if it is rejected.",
+                        _EXPLAIN,
+                        in_turn=False,
+                        asks_outside=True,
                     )
                 },
-                "Says why a token is refused.",
+                "Explain why a role rejects a JWT.",
                 captures=_ROLES.captures,
                 caseless=True,
             ),
-            login_path(_REFUSED, _login, _LOGIN, "Logs in who has a token."),
+            login_path(_REFUSED, _login, _LOGIN, "Log in with a JWT."),
             PathSpec(
                 "oidc/auth_url",
                 {
                     Operation.UPDATE: OperationSpec(
-                        _begin, "Begin.", browser.BEGIN, in_turn=False, reads=True, asks_outside=True
+                        _begin, "Start an OIDC login.", browser.BEGIN, in_turn=False, reads=True, asks_outside=True
                     )
                 },
-                "Where a browser is to go to log in.",
+                "Get the provider's authorization URL for an OIDC login.",
                 unauthenticated=True,
             ),
             PathSpec(
@@ -131,14 +156,14 @@ class JwtMethod:
                 {
                     Operation.READ: OperationSpec(
                         logs_in(_REFUSED, _return),
-                        "Log in.",
+                        "Log in and receive a token.",
                         browser.RETURN,
                         in_turn=False,
                         writes=True,
                         asks_outside=True,
                     )
                 },
-                "Logs in who comes back from the provider.",
+                "Complete an OIDC login with the provider's authorization code.",
                 unauthenticated=True,
             ),
             PathSpec(
@@ -146,19 +171,19 @@ class JwtMethod:
                 {
                     Operation.UPDATE: OperationSpec(
                         logs_in(_REFUSED, _poll),
-                        "Log in, once that was done.",
+                        "Receive a token if the user has completed the device login.",
                         device.POLL,
                         in_turn=False,
                         asks_outside=True,
                     )
                 },
-                "Logs in who has typed a code on another device.",
+                "Poll for the completion of an OIDC device login.",
                 unauthenticated=True,
             ),
         )
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """See RenewsLogins: by what the token of the login said, and the role as it is now."""
+        """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
         config = await _config(view)
 
         def check(role: Role, known: Mapping[str, str]) -> None:
@@ -169,9 +194,9 @@ class JwtMethod:
 
 
 class OidcMethod(JwtMethod):
-    """The same under the name that logins in a browser go by."""
+    """The same auth method under the type name `oidc`."""
 
-    help = "Logins in a browser (OpenID Connect), and with tokens that others have signed."
+    help = "Authenticate through an OpenID Connect provider, or with a JWT from a trusted issuer."
 
     type = "oidc"
 
@@ -206,15 +231,15 @@ async def _return(ctx: HandlerContext, view: StorageView) -> Login:
 async def _returned(
     ctx: HandlerContext, view: StorageView, config: Config, name: str, token: str, *, nonce: str | None
 ) -> Login:
-    """What a provider's token gives. nonce: what it must say of this login; None where it cannot."""
+    """Validate an ID token and return the login. nonce: the expected nonce claim, or None in the device flow."""
     role = await _ROLES.load(view, name)
     if role is None or role.role_type != "oidc":
-        raise Refused("the role is gone")
+        raise Refused("the OIDC role no longer exists")
     said = await _said(ctx, view, config, token)
     if str(said.get("iss", "")).rstrip("/") != config.discovery_url.rstrip("/"):
-        raise Refused("iss is another provider")
+        raise Refused("the iss claim does not match oidc_discovery_url")
     if nonce is not None and said.get("nonce") != nonce:
-        raise Refused("nonce is another")
+        raise Refused("the nonce claim does not match")
     return _login_of(ctx, role, name, config, said)
 
 
@@ -230,28 +255,28 @@ async def _explain(ctx: HandlerContext, view: StorageView) -> Response:
 def _role_name(given: str, config: Config) -> str:
     if name := (given or config.default_role).lower():
         return name
-    raise InvalidArgument("role is missing: name one, or have the configuration say default_role", field="role")
+    raise InvalidArgument("role is missing: name a role, or set default_role in the configuration", field="role")
 
 
 async def _recognised(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> Login:
-    """What the token of a request gives by a role. Raises Refused."""
+    """Authenticate the request's JWT against a role. Raises Refused."""
     role = await _ROLES.load(view, name)
     if role is None:
-        raise Refused("there is no such role")
+        raise Refused("the role does not exist")
     if role.role_type != "jwt":
-        raise Refused("the role is for logins in a browser")
+        raise Refused("the role has role_type oidc, so it does not accept a JWT directly")
     return _login_of(ctx, role, name, config, await _said(ctx, view, config, ctx.data["jwt"].strip()))
 
 
 async def _said(ctx: HandlerContext, view: StorageView, config: Config, token: str) -> Mapping[str, Any]:
-    """What a token says that somebody trusted has signed. Raises Refused."""
+    """Verify a JWT's signature and return its claims. Raises Refused."""
     if not (config.public_keys or config.jwks_url or config.discovery_url):
-        raise Refused("the method has no configuration: write to its path config")
+        raise Refused("the auth method is not configured: write to its path config")
     return await key_source.verified_claims(ctx, view, config, token)
 
 
 def _bound(role: Role, config: Config) -> Role:
-    """A role with what it takes where it does not say: the provider's tokens for this method."""
+    """Return the role with its default audience: the client ID, for an OIDC role without bound_audiences."""
     if role.role_type != "oidc" or role.bound_audiences:
         return role
     return msgspec.structs.replace(role, bound_audiences=(config.client_id,))
@@ -268,33 +293,44 @@ def _login_of(ctx: HandlerContext, role: Role, name: str, config: Config, said: 
 def _shown(config: Config) -> dict[str, Any]:
     of_discovery = bool(config.discovery_url)
     return {
-        "jwks_url": config.jwks_url, "oidc_discovery_url": config.discovery_url,
+        "jwks_url": config.jwks_url,
+        "oidc_discovery_url": config.discovery_url,
         "jwks_ca_pem": "" if of_discovery else config.ca_pem,
         "oidc_discovery_ca_pem": config.ca_pem if of_discovery else "",
-        "jwt_validation_pubkeys": list(config.public_keys), "bound_issuer": config.bound_issuer,
-        "jwt_supported_algs": list(config.algorithms), "default_role": config.default_role,
-        "oidc_client_id": config.client_id, "namespace_in_state": True,  # which holds all that a login needs
-    }  # fmt: skip
+        "jwt_validation_pubkeys": list(config.public_keys),
+        "bound_issuer": config.bound_issuer,
+        "jwt_supported_algs": list(config.algorithms),
+        "default_role": config.default_role,
+        "oidc_client_id": config.client_id,
+        "namespace_in_state": True,  # state carries everything that a login needs
+    }
 
 
 async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     data = ctx.data
     sources = [name for name in ("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys") if data[name]]
     if len(sources) != 1:
-        raise InvalidArgument("give one of jwks_url, oidc_discovery_url and jwt_validation_pubkeys", field="jwks_url")
+        raise InvalidArgument(
+            "set exactly one of jwks_url, oidc_discovery_url and jwt_validation_pubkeys", field="jwks_url"
+        )
     for pem in data["jwt_validation_pubkeys"]:
         key_source.read_public_key(pem)
     config = Config(
-        jwks_url=data["jwks_url"], discovery_url=data["oidc_discovery_url"],
+        jwks_url=data["jwks_url"],
+        discovery_url=data["oidc_discovery_url"],
         ca_pem=data["oidc_discovery_ca_pem"] if data["oidc_discovery_url"] else data["jwks_ca_pem"],
-        public_keys=data["jwt_validation_pubkeys"], bound_issuer=data["bound_issuer"],
-        algorithms=data["jwt_supported_algs"], default_role=data["default_role"].lower(),
-        client_id=data["oidc_client_id"], client_secret=data["oidc_client_secret"], state_key=ctx.random_bytes(32),
-    )  # fmt: skip
+        public_keys=data["jwt_validation_pubkeys"],
+        bound_issuer=data["bound_issuer"],
+        algorithms=data["jwt_supported_algs"],
+        default_role=data["default_role"].lower(),
+        client_id=data["oidc_client_id"],
+        client_secret=data["oidc_client_secret"],
+        state_key=ctx.random_bytes(32),
+    )
     if config.client_id and not config.discovery_url:
-        raise InvalidArgument("oidc_client_id goes with oidc_discovery_url", field="oidc_discovery_url")
+        raise InvalidArgument("oidc_client_id requires oidc_discovery_url", field="oidc_discovery_url")
     view.delete("keys")
-    if not config.public_keys:  # what cannot be asked now would refuse every login
+    if not config.public_keys:  # fail now instead of at every login
         check_url(config.jwks_url or config.discovery_url, sources[0])
         trust_of(config.ca_pem, "oidc_discovery_ca_pem" if config.discovery_url else "jwks_ca_pem")
         keys = await ctx.compute(key_source.fetched_from, config.jwks_url, config.discovery_url, config.ca_pem)
@@ -306,19 +342,19 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
 def _check(role: Role) -> Sequence[str]:
     if not role.user_claim:
         raise InvalidArgument(
-            "user_claim is missing: name the claim that says who it is, such as sub", field="user_claim"
+            "user_claim is missing: name the claim that identifies the user, such as sub", field="user_claim"
         )
     if role.role_type == "oidc":
         if not role.allowed_redirect_uris and role.callback_mode != "device":
             raise InvalidArgument(
-                f"allowed_redirect_uris is missing: {browser.COMMAND_URI} for the command",
+                f"allowed_redirect_uris is missing: the command-line client uses {browser.COMMAND_URI}",
                 field="allowed_redirect_uris",
             )
-        return ()  # its tokens are made for this method alone
+        return ()  # the audience defaults to the client ID
     if not (role.bound_audiences or role.bound_subject or role.bound_claims or role.params.token_bound_cidrs):
         raise InvalidArgument(
-            "the role would take any token of this signer: give bound_audiences, bound_subject, bound_claims or "
-            "token_bound_cidrs",
+            "the role would accept every JWT of this issuer: set bound_audiences, bound_subject, bound_claims"
+            " or token_bound_cidrs",
             field="bound_audiences",
         )
     return ()
@@ -327,5 +363,13 @@ def _check(role: Role) -> Sequence[str]:
 _ROLES = Roles(Role, ROLE, _check)
 
 
-_SETTINGS = Settings(Config, CONFIG, _made, _shown, help="Where keys come from.", default=Config(), asks_outside=True)
+_SETTINGS = Settings(
+    Config,
+    CONFIG,
+    _made,
+    _shown,
+    help="Configure the keys that verify JWTs, and the OIDC client.",
+    default=Config(),
+    asks_outside=True,
+)
 _config = _SETTINGS.load

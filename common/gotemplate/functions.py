@@ -29,7 +29,7 @@ def _index(value: Any, *keys: Any) -> Any:
         elif isinstance(value, Sequence) and isinstance(key, int) and 0 <= key < len(value):
             value = value[key]
         else:
-            raise TemplateError("index: there is no such item")
+            raise TemplateError("index: the index is out of range, or the value cannot be indexed")
     return value
 
 
@@ -38,7 +38,7 @@ def _slice(value: Any, first: int = 0, end: int | None = None) -> Any:
 
 
 def _print(*values: Any) -> str:
-    """A space stands between two values when neither is text."""
+    """Concatenate values, with a space between two that are not strings."""
     parts: list[str] = []
     for place, value in enumerate(values):
         if place and not isinstance(value, str) and not isinstance(values[place - 1], str):

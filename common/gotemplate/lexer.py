@@ -1,4 +1,4 @@
-"""A template's text as literal parts and actions, and an action as tokens. Pure."""
+"""Splits a template into literal text and the tokens of its actions."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from holdfast.proto.errors import InvalidArgument
 
 
 class TemplateError(InvalidArgument):
-    """What is wrong with a template, and in which line. It repeats no secret."""
+    """A template cannot be parsed or rendered. The message has the line number and quotes no secret."""
 
     def __init__(self, what: str, line: int = 0) -> None:
         super().__init__(f"line {line}: {what}" if line else what, field="template")
 
 
 class Token(NamedTuple):
-    """kind: "text" (a literal part), "end" (of an action), or one of the groups of `_TOKEN`. line: from 1."""
+    """A token. kind: "text" (literal text), "end" (of an action), or a group of `_TOKEN`. line: counted from 1."""
 
     kind: str
     value: str
@@ -46,7 +46,7 @@ def refuse(what: str, line: int) -> Never:
 
 
 def tokens(text: str, left: str = "{{", right: str = "}}") -> list[Token]:
-    """The tokens of a template. left, right: what actions stand between. Raises TemplateError."""
+    """Return the tokens of a template. left, right: the delimiters of actions. Raises TemplateError."""
     found: list[Token] = []
     at, trims = 0, False
     line, counted = 1, 0  # the line of the offset `counted`
@@ -73,7 +73,7 @@ def tokens(text: str, left: str = "{{", right: str = "}}") -> list[Token]:
 
 
 def _action(text: str, at: int, right: str, line: int) -> tuple[list[Token], int]:
-    """The tokens of an action and where the text goes on after it."""
+    """Return the tokens of one action, and the offset after it."""
     found: list[Token] = []
     closing = re.compile(r"[ \t\r\n]*(?:[ \t\r\n]-)?" + re.escape(right))
     while True:
@@ -82,10 +82,10 @@ def _action(text: str, at: int, right: str, line: int) -> tuple[list[Token], int
             return [*found, Token("end", "", line)], end.end()
         match = _TOKEN.match(text, at)
         if match is None:
-            refuse(f'this action does not end in "{right}", or has a character without meaning', line)
+            refuse(f'the action does not end with "{right}", or contains an invalid character', line)
         kind = str(match.lastgroup)
         if kind == "number" and match[0][0] in "+-" and found and text[at - 1] not in " \t(\r\n":
-            refuse("a number follows without a space", line)
+            refuse("a signed number must be preceded by a space", line)
         if kind != "space":
             found.append(Token(kind, match[0], line))
         else:
@@ -95,7 +95,7 @@ def _action(text: str, at: int, right: str, line: int) -> tuple[list[Token], int
 
 
 def string_of(token: Token) -> str:
-    """What a string stands for."""
+    """Return the value of a string literal."""
     if token.kind == "raw":
         return token.value[1:-1].replace("\r", "")
 

@@ -1,4 +1,4 @@
-"""A template filled: what its nodes do, over functions that may read secrets."""
+"""Renders a parsed template."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from holdfast.common.gotemplate.values import member, text, true
 from holdfast.proto.errors import HoldfastError
 
 BYTES_MAX = 16 * 1024 * 1024
-"""How long a filled template may be, in characters."""
+"""The limit of a template's output, in characters."""
 
 
 class _Left(Exception):
-    """A range was left, or one turn of it."""
+    """Raised by `break` and `continue`."""
 
     def __init__(self, kind: str) -> None:
         self.kind = kind
@@ -85,7 +85,7 @@ class _Renderer:
         return value
 
     def _run(self, nodes: Sequence[Node], outer: dict[str, Any]) -> None:
-        """variables live in the body that declares them; a change of one is seen outside."""
+        """Execute a block. Its variables are local, but assignments to outer variables persist."""
         scope = _Scope(outer)
         self._charged(None)  # an empty loop body also takes a step
         for node in nodes:
@@ -110,7 +110,7 @@ class _Renderer:
     def _write(self, written: str) -> None:
         self._size += len(written)
         if self._size > BYTES_MAX:
-            raise TemplateError(f"the text has over {BYTES_MAX // 1024 // 1024} Mi characters")
+            raise TemplateError(f"the output exceeds {BYTES_MAX // 1024 // 1024} Mi characters")
         self._parts.append(written)
 
     def _branch(self, node: Branch, scope: _Scope) -> None:
@@ -145,7 +145,7 @@ class _Renderer:
                 value = scope.find(of.name, line) if isinstance(of, Variable) else self._value(of, scope)
                 for name in names:
                     if self._template.strict and isinstance(value, Mapping) and name not in value:
-                        raise TemplateError(f"there is no member {name!r}", line)
+                        raise TemplateError(f"the field {name!r} does not exist", line)
                     value = self._charged(self._in_line(line, member, value, name))
                 return value
             case Call():
@@ -180,38 +180,38 @@ class _Renderer:
             raise TemplateError(f"{what}: {error.message}", line) from None
         except (TypeError, ValueError, AttributeError, KeyError, IndexError, OverflowError):
             # Not chained: the cause may quote a secret.
-            raise TemplateError(f"{what} does not take these values", line) from None
+            raise TemplateError(f"invalid arguments for {what}", line) from None
 
 
 class _Scope(dict[str, Any]):
-    """The variables of one body. outer: of those around it."""
+    """The variables of one block. outer: those of the enclosing block."""
 
     def __init__(self, outer: dict[str, Any]) -> None:
         super().__init__()
         self._outer = outer
 
     def within(self, names: dict[str, Any]) -> _Scope:
-        """Those of a body in this one."""
+        """Return a nested scope with the given variables."""
         inner = _Scope(self)
         inner.update(names)
         return inner
 
     def declare(self, name: str, value: Any) -> None:
-        """Make a variable of this body."""
+        """Declare a variable in this block."""
         self[name] = value
 
     def change(self, name: str, value: Any) -> None:
-        """Change a variable, wherever it was declared."""
+        """Assign to a variable in the block that declared it."""
         scope = self._holder(name)
         if scope is None:
-            raise TemplateError(f"there is no variable {name}")
+            raise TemplateError(f"undefined variable {name}")
         scope[name] = value
 
     def find(self, name: str, line: int) -> Any:
-        """The value of a variable."""
+        """Return a variable's value."""
         scope = self._holder(name)
         if scope is None:
-            raise TemplateError(f"there is no variable {name}", line)
+            raise TemplateError(f"undefined variable {name}", line)
         return scope[name]
 
     def _holder(self, name: str) -> dict[str, Any] | None:
@@ -224,7 +224,7 @@ class _Scope(dict[str, Any]):
 
 
 def _items(value: Any) -> Iterable[tuple[Any, Any]]:
-    """Keys and values: an object's in the order of its names, as Go's."""
+    """Return the keys and values to iterate over. Maps are sorted by key, as in Go."""
     if value is None:
         return ()
     if isinstance(value, Mapping):
@@ -233,4 +233,4 @@ def _items(value: Any) -> Iterable[tuple[Any, Any]]:
         return ((number, number) for number in range(value))
     if isinstance(value, Sequence) and not isinstance(value, str):
         return enumerate(value)
-    raise TemplateError("range is for lists and objects")
+    raise TemplateError("range needs a list, a map or an integer")

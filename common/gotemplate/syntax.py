@@ -1,6 +1,6 @@
-"""From a template's text to what is to be done: Go's text/template without templates that call one another. Pure.
+"""Parses a template into a syntax tree.
 
-Functions are looked up here, so that one that is not supported is refused by its name before anything is read.
+Function names are checked here, so an unsupported function is rejected before any secret is read.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from holdfast.common.gotemplate.lexer import Token, refuse, string_of, tokens
 
 @dataclass(frozen=True)
 class Literal:
-    """A value that is written down."""
+    """A constant."""
 
     value: object
 
 
 @dataclass(frozen=True)
 class Variable:
-    """`$name`; "$" alone is what the template was begun with, and "." what it is at."""
+    """A variable: `$name`, "$" for the template's data, or "." for the current value."""
 
     name: str
     line: int
@@ -29,7 +29,7 @@ class Variable:
 
 @dataclass(frozen=True)
 class Fields:
-    """Members of a value, one of the other."""
+    """A chain of field accesses, such as `.Data.user`."""
 
     of: Expression
     names: tuple[str, ...]
@@ -38,7 +38,7 @@ class Fields:
 
 @dataclass(frozen=True)
 class Call:
-    """A function with its arguments."""
+    """A function call."""
 
     function: str
     arguments: tuple[Expression, ...]
@@ -58,14 +58,14 @@ Expression = Literal | Variable | Fields | Call | Pipe
 
 @dataclass(frozen=True)
 class Output:
-    """Text as it stands."""
+    """Literal text."""
 
     text: str
 
 
 @dataclass(frozen=True)
 class Show:
-    """A value in the text; or, with a name, kept under it. new: whether that is a new variable."""
+    """An action that prints a value or, with a name, assigns it. new: whether it declares the variable."""
 
     value: Expression
     name: str = ""
@@ -74,7 +74,7 @@ class Show:
 
 @dataclass(frozen=True)
 class Branch:
-    """if and with: the first body whose condition holds. kind: "if" or "with". name: of the variable for its value."""
+    """An `if` or `with` action, as `kind` says. name: the variable that receives the condition's value, if any."""
 
     kind: str
     condition: Expression
@@ -85,7 +85,7 @@ class Branch:
 
 @dataclass(frozen=True)
 class Range:
-    """The body for every item. names: of the variables for the key and the value; for the value alone if it is one."""
+    """A `range` action. names: the variables for the key and the value, or for the value alone."""
 
     over: Expression
     names: tuple[str, ...]
@@ -95,7 +95,7 @@ class Range:
 
 @dataclass(frozen=True)
 class Leave:
-    """break or continue."""
+    """A `break` or `continue` action."""
 
     kind: str
 
@@ -107,11 +107,11 @@ _CONSTANTS = {"true": True, "false": False, "nil": None}
 
 
 def parse(text: str, functions: Collection[str], left: str = "{{", right: str = "}}") -> Sequence[Node]:
-    """What a template does. functions: the names of those that there are. Raises TemplateError."""
+    """Parse a template. functions: the names that it may call. Raises TemplateError."""
     reader = _Reader(tokens(text, left or "{{", right or "}}"), functions)
     body, ended = reader.body(within=0)
     if ended is not None:
-        refuse(f'"{ended.value}" ends nothing', ended.line)
+        refuse(f'unexpected "{ended.value}": no block is open', ended.line)
     return body
 
 
@@ -123,9 +123,9 @@ class _Reader:
         self._parentheses = 0
 
     def body(self, *, within: int, loops: int = 0) -> tuple[Sequence[Node], Token | None]:
-        """Nodes up to an `else` or `end`, which is taken and returned. within: how deep this is."""
+        """Parse nodes up to an `else` or `end`, which is consumed and returned. within: the nesting depth."""
         if within > 64:
-            refuse("this is nested over 64 levels deep", self._next.line)
+            refuse("blocks are nested more than 64 levels deep", self._next.line)
         nodes: list[Node] = []
         while self._at < len(self._tokens):
             token = self._take()
@@ -141,7 +141,7 @@ class _Reader:
                 self._at += 1
                 return nodes, token
             if word in _UNSUPPORTED:
-                refuse(f'"{word}" is not supported: write its text where it is used', token.line)
+                refuse(f'"{word}" is not supported: write the template\'s text where it is used', token.line)
             if word in ("if", "with"):
                 self._at += 1
                 nodes.append(self._branch(word, within, loops))
@@ -150,7 +150,7 @@ class _Reader:
                 nodes.append(self._range(within, loops))
             elif word in ("break", "continue"):
                 if not loops:
-                    refuse(f'"{word}" is for a range', token.line)
+                    refuse(f'"{word}" is allowed only inside a range', token.line)
                 self._at += 1
                 self._ends()
                 nodes.append(Leave(word))
@@ -203,7 +203,7 @@ class _Reader:
         return shown
 
     def _declared(self, most: int = 1) -> tuple[tuple[str, ...], Expression]:
-        """`$a, $b := value`, or a value alone."""
+        """Parse `$a, $b := pipeline`, or a pipeline alone."""
         self._space()
         begun, names = self._at, list[str]()
         while self._next.kind == "variable" and len(names) < most:
@@ -224,12 +224,12 @@ class _Reader:
             line = self._take().line
             into = self._command()
             if not isinstance(into, Call):
-                refuse('behind "|" stands a function', line)
+                refuse('"|" must be followed by a function', line)
             calls.append(into)
         return Pipe(value, tuple(calls)) if calls else value
 
     def _command(self) -> Expression:
-        """A function with arguments, or one value."""
+        """Parse a function call or a single operand."""
         self._space()
         token = self._next
         if token.kind == "name" and token.value not in _CONSTANTS:
@@ -271,12 +271,12 @@ class _Reader:
             case "mark" if token.value == "(":
                 self._parentheses += 1
                 if self._parentheses > 64:
-                    refuse("parentheses are nested over 64 levels deep", token.line)
+                    refuse("parentheses are nested more than 64 levels deep", token.line)
                 value = self._pipeline()
                 self._parentheses -= 1
                 self._space()
                 if self._take().value != ")":
-                    refuse('a "(" has no ")"', token.line)
+                    refuse('a "(" has no matching ")"', token.line)
             case _:
                 refuse("a value is missing", token.line)
         names: list[str] = []
@@ -298,7 +298,7 @@ class _Reader:
             self._at += 1
 
     def _spaced(self) -> bool:
-        """Take space; whether there was any, or a bracket follows that needs none."""
+        """Skip spaces. Return whether there were any, or a parenthesis follows, which needs none."""
         before = self._at
         self._space()
         return self._at > before or self._next.value == "("
@@ -310,13 +310,13 @@ class _Reader:
         self._space()
         token = self._take()
         if token.kind != "end":
-            refuse("the action should have ended here", token.line)
+            refuse("unexpected text at the end of the action", token.line)
 
 
 def _number(token: Token) -> int | float:
     text = token.value
     if len(text) > 1000:
-        refuse("this number is too long", token.line)
+        refuse("the number is too long", token.line)
     if "x" in text.lower():
         return int(text, 16)
     if not set(text) & set(".eE"):

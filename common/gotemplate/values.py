@@ -1,4 +1,4 @@
-"""Values as Go's templates see them: which count as true, how they compare, and how they stand in text. Pure."""
+"""Truth, comparison and formatting of values, as in Go's templates."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
 
 MISSING = "<no value>"
-"""What stands in the text for a member that is not there, unless that is an error."""
+"""The output for a missing map key, unless the template is strict."""
 
 
 def true(value: object) -> bool:
-    """Whether a value counts as true: not the empty one of its kind."""
+    """Return whether a value is true, that is, not empty and not zero."""
     return bool(value)
 
 
 def text(value: object, *, within: bool = False) -> str:
-    """A value in the text, as Go prints it. within: whether it stands in a list or an object."""
+    """Format a value as Go prints it. within: whether it is an element of a list or a map."""
     match value:
         case None:
             return "<nil>" if within else MISSING
@@ -39,36 +39,40 @@ def text(value: object, *, within: bool = False) -> str:
 
 
 def compare(one: Any, other: Any) -> int:
-    """-1, 0 or 1. Raises TemplateError for what has no order."""
+    """Return -1, 0 or 1. Raises TemplateError for values that cannot be ordered."""
     numbers = all(isinstance(value, int | float) and not isinstance(value, bool) for value in (one, other))
     if numbers or (isinstance(one, str) and isinstance(other, str)):
         return int(one > other) - int(one < other)
-    raise TemplateError("these values have no order: compare numbers, or texts")
+    raise TemplateError("the values cannot be ordered: compare two numbers or two strings")
 
 
 def equal(one: Any, other: Any) -> bool:
-    """Whether two values are the same. Raises TemplateError for values of two kinds, as Go does."""
+    """Return whether two values are equal. Raises TemplateError for different types, as Go does."""
     if one is None or other is None:
         return one is other
     kinds = [bool if isinstance(v, bool) else float if isinstance(v, int | float) else type(v) for v in (one, other)]
     if kinds[0] is not kinds[1]:
-        raise TemplateError("values of two kinds are compared: a number is no text")
+        raise TemplateError("values of different types cannot be compared")
     return bool(one == other)
 
 
 def member(value: Any, name: str) -> Any:
-    """A member of an object or of a secret; None without it. Raises TemplateError for what has none."""
+    """Return a map's value for a key, or None if it is missing. Raises TemplateError for other types."""
     if value is None:
         return None
     if isinstance(value, Mapping):
         return value.get(name)
-    raise TemplateError(f"what stands before .{name} has no members")
+    raise TemplateError(f"the value before .{name} has no fields")
 
 
 _KINDS = {
-    str: "string", bool: "bool", dict: "map[string]interface {}", list: "[]interface {}", type(None): "<nil>",
-}  # fmt: skip
-"""What Go calls the kinds of values that a secret may hold; all others are numbers."""
+    str: "string",
+    bool: "bool",
+    dict: "map[string]interface {}",
+    list: "[]interface {}",
+    type(None): "<nil>",
+}
+"""Go's names for the types in a secret. All other values are numbers."""
 
 _VERB = re.compile(r"%(?P<flags>[-+# 0]*+)(?P<width>\d*)(?:\.(?P<digits>\d+))?(?P<verb>.)", re.DOTALL)
 
@@ -81,7 +85,7 @@ def padding(form: str) -> int:
 
 
 def formatted(form: str, values: Sequence[Any]) -> str:
-    """Go's Sprintf, for the verbs that templates use. Raises TemplateError for others."""
+    """Format as Go's Sprintf does, for the verbs that templates use. Raises TemplateError for other verbs."""
     left = list(values)
 
     def one(found: re.Match[str]) -> str:
@@ -110,7 +114,7 @@ def formatted(form: str, values: Sequence[Any]) -> str:
                 case "f" | "e" | "g":
                     return (shape + digits + verb) % float(value)
         except (TypeError, ValueError):
-            raise TemplateError(f"a value does not fit %{verb}") from None
-        raise TemplateError(f"printf knows no %{verb}")
+            raise TemplateError(f"printf: a value has the wrong type for %{verb}") from None
+        raise TemplateError(f"printf does not support %{verb}")
 
     return _VERB.sub(one, form)

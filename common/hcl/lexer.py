@@ -34,7 +34,7 @@ _TOKEN = re.compile(
 
 
 class Misplaced(Exception):
-    """What is wrong at an offset of the text. `located` makes of it what a caller gets."""
+    """An error at an offset of the text. `located` converts it to an API error."""
 
     def __init__(self, at: int, what: str) -> None:
         super().__init__(what)
@@ -42,25 +42,25 @@ class Misplaced(Exception):
         self.what = what
 
     def located(self, text: str) -> InvalidArgument:
-        """The error with its line and column, of the field "policy"."""
+        """Return an InvalidArgument for the field "policy", with the line and column."""
         line, column = Lines(text).place(self.at)
         return InvalidArgument(f"line {line}, column {column}: {self.what}", field="policy")
 
 
 class Lines:
-    """Where the lines of a text begin."""
+    """Converts offsets in a text to lines and columns."""
 
     def __init__(self, text: str) -> None:
         self._ends = [found.start() for found in re.finditer("\n", text)]
 
     def place(self, at: int) -> tuple[int, int]:
-        """The line and column of an offset, from 1."""
+        """Return the line and column of an offset, both counted from 1."""
         before = bisect.bisect_left(self._ends, at)
         return before + 1, at - (self._ends[before - 1] if before else -1)
 
 
 def refuse(at: int, what: str) -> Never:
-    """Raise Misplaced for what stands at an offset."""
+    """Raise Misplaced for an offset."""
     raise Misplaced(at, what)
 
 
@@ -92,20 +92,20 @@ def tokenize_with_comments(text: str) -> Iterator[Token]:
 
 
 def _refuse_at(text: str, at: int) -> Never:
-    """Why no token begins here, once space and comments are passed."""
+    """Raise the reason why no token follows an offset, after white space and comments."""
     if (space := _TRIVIA.match(text, at)) is not None:
         at = space.end()
     if text.startswith('"', at):
-        refuse(at, "this string does not end on its line")
+        refuse(at, "the string is not closed on its line")
     if text.startswith("/*", at):
-        refuse(at, "this comment does not end")
+        refuse(at, "the comment is not closed")
     if text.startswith("<<", at):
-        refuse(at, "this here-document does not end: its mark stands alone on the last line")
-    refuse(at, "this character has no meaning here")
+        refuse(at, "the heredoc is not closed: its end marker must be alone on a line")
+    refuse(at, "unexpected character")
 
 
 def heredoc_value(token: Token) -> str:
-    """What a here-document says. `<<-`: every line without the indentation of the mark, if every line has it."""
+    """Return a heredoc's value. `<<-` removes the end marker's indentation, if every line has it."""
     _, source, at = token
     found = _TOKEN.match(source)
     assert found is not None
@@ -114,7 +114,7 @@ def heredoc_value(token: Token) -> str:
         if indent:
             refuse(
                 at + found.start("indent"),
-                "the mark that ends a here-document is not indented, unless it began with <<-",
+                "the end marker of a heredoc may be indented only if the heredoc begins with <<-",
             )
         return lines
     parts = lines.split("\n")[:-1]

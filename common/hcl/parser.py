@@ -10,7 +10,7 @@ from holdfast.common.hcl.lexer import Token, heredoc_value, refuse, tokenize
 from holdfast.proto.errors import InvalidArgument
 
 TEXT_BYTES_MAX = 256 * 1024
-"""The longest text, in bytes of UTF-8."""
+"""The size limit of a document, in bytes of UTF-8."""
 
 DEPTH_MAX = 16
 
@@ -27,7 +27,7 @@ class Value(NamedTuple):
 
 
 class Item(NamedTuple):
-    """One member of a body: `key label... { body }` or `key = value`. at: its offset in the text."""
+    """A block, `key label... { body }`, or an attribute, `key = value`. at: its offset in the text."""
 
     key: str
     labels: tuple[str, ...]
@@ -36,23 +36,23 @@ class Item(NamedTuple):
 
 
 class Body(NamedTuple):
-    """Members in the order of the text; a key may come more than once."""
+    """Items in source order. A key may be repeated."""
 
     items: tuple[Item, ...]
 
 
 def plain(given: str) -> str:
-    """A text that may have been sent in base64, which no text of this language reads as."""
+    """Decode a document that was sent in base64, or return it unchanged. HCL itself is never valid base64."""
     try:
         return base64.b64decode(given, validate=True).decode()
-    except ValueError:  # binascii.Error and UnicodeDecodeError are ones
+    except ValueError:  # includes binascii.Error and UnicodeDecodeError
         return given
 
 
 def parse(text: str) -> Body:
-    """The text's members. Raises Misplaced, and InvalidArgument for a text that is too long."""
+    """Parse a document. Raises Misplaced, or InvalidArgument if it is too long."""
     if len(text.encode(errors="surrogatepass")) > TEXT_BYTES_MAX:
-        raise InvalidArgument(f"the text is over {TEXT_BYTES_MAX // 1024} KiB long: split it", field="policy")
+        raise InvalidArgument(f"the document is larger than {TEXT_BYTES_MAX // 1024} KiB: split it", field="policy")
     reader = _Reader(tokenize(text))
     if reader.next[1] == "{":  # JSON: the whole text is one object
         reader.take()
@@ -78,7 +78,7 @@ class _Reader:
         return token
 
     def passes(self, mark: str) -> bool:
-        """Take the mark if it comes next."""
+        """Consume a punctuation mark if it is next, and return whether it was."""
         kind, text, _ = self._tokens[self._at]
         if kind == "mark" and text == mark:
             self._at += 1
@@ -88,12 +88,12 @@ class _Reader:
     def end(self) -> None:
         kind, _, at = self.next
         if kind != "nothing":
-            refuse(at, "the text has ended before this")
+            refuse(at, "unexpected text after the end of the JSON object")
 
     def body(self, *, closing: str, depth: int) -> Body:
-        """Members up to and with the closing mark; up to the end of the text when it is empty."""
+        """Parse items through the closing mark, or to the end of the text if `closing` is empty."""
         if depth > DEPTH_MAX:
-            refuse(self.next[2], f"this is nested over {DEPTH_MAX} levels deep")
+            refuse(self.next[2], f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         items: list[Item] = []
         while True:
             token = self.take()
@@ -132,12 +132,12 @@ class _Reader:
         if text == "{":
             return Value(self.body(closing="}", depth=depth), at)
         if text != "[":
-            refuse(at, 'expected a value: a string between quotes, a number, true, false, "[" or "{"')
+            refuse(at, 'expected a value: a quoted string, a number, true, false, "[" or "{"')
         return Value(self._list(depth), at)
 
     def _list(self, depth: int) -> list[Value]:
         if depth > DEPTH_MAX:
-            refuse(self.next[2], f"this is nested over {DEPTH_MAX} levels deep")
+            refuse(self.next[2], f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         values: list[Value] = []
         while not self.passes("]"):
             values.append(self._value(depth + 1))
@@ -151,7 +151,7 @@ class _Reader:
 def _number(token: Token) -> int | float:
     _, text, at = token
     if len(text) > _NUMBER_CHARS_MAX:
-        refuse(at, "this number is too long")
+        refuse(at, "the number is too long")
     if len(text) < 16 and text.isdigit():
         return int(text, 8 if text[0] == "0" and len(text) > 1 else 10)
     number = json.loads(text)
@@ -168,6 +168,6 @@ def _word(token: Token) -> str:
     try:
         word = json.loads(text, strict=False)
     except ValueError:
-        refuse(at, "this string has an escape that JSON does not know")
+        refuse(at, "the string has an invalid escape sequence")
     assert isinstance(word, str)
     return word

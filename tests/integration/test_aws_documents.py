@@ -37,7 +37,7 @@ def shown(signed: bytes) -> dict[str, str]:
 def test_a_signed_message_is_read(key: rsa.RSAPrivateKey | None, how: tuple[str, ...]) -> None:
     signed = message(key or older(), text_of("i-1"), *how)
     assert verified(shown(signed), pems()).instance_id == "i-1"
-    with pytest.raises(Refused, match="has signed"):
+    with pytest.raises(Refused, match="verifies the identity document"):
         verified(shown(signed), [certificate_of(rsa.generate_private_key(65537, 2048))])
     with pytest.raises(Refused):
         verified(shown(signed.replace(b"i-1", b"i-2")), pems())
@@ -47,5 +47,5 @@ def test_a_signed_message_is_read(key: rsa.RSAPrivateKey | None, how: tuple[str,
 
 
 def test_sha1_counts_for_the_older_keys_only() -> None:
-    with pytest.raises(Refused, match="has signed"):
+    with pytest.raises(Refused, match="verifies the identity document"):
         verified(shown(message(NEWER, text_of("i-1"), "-md", "sha1")), pems())

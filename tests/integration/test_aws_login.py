@@ -136,7 +136,7 @@ async def login(node: CoreNode, data: dict[str, Any], role: str = "web") -> dict
 
 async def refused(node: CoreNode, data: dict[str, Any], role: str = "web") -> str:
     """What the log says."""
-    with pytest.raises(Unauthenticated, match="AWS does not vouch"), capture_logs() as logs:
+    with pytest.raises(Unauthenticated, match="AWS identity could not be verified"), capture_logs() as logs:
         await login(node, data, role)
     (reason,) = [line["reason"] for line in logs if line["event"] == "login_refused"]
     return str(reason)
@@ -155,7 +155,7 @@ async def test_a_principal_logs_in_with_a_request_that_it_has_signed(amazon: Ama
     assert found["metadata"]["canonical_arn"] == f"arn:aws:iam::{ACCOUNT}:user/ada"
     assert "bound_iam_principal_arn" in await refused(node, signed(amazon.keys["bob"]))
     assert "signature" in await refused(node, signed(Credentials(amazon.keys["ada"].access_key, "guessed")))
-    assert "no such role" in await refused(node, signed(amazon.keys["ada"]), "others")
+    assert "role does not exist" in await refused(node, signed(amazon.keys["ada"]), "others")
     await renew(node, found)
     await bind(node, bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:user/people/bob")
     with pytest.raises(FailedPrecondition, match="log in again"):
@@ -230,16 +230,20 @@ async def test_only_the_question_who_asks_is_sent_on_and_only_for_this_place(ama
     key, ours = amazon.keys["ada"], {"X_Vault_AWS_IAM_Server_ID": "vault.example.com"}
     await login(node, signed(key, **ours))
     await login(node, signed(key, f"127.0.0.1:{amazon.server.port}", **ours))
-    assert "for this place" in await refused(node, signed(key))
-    assert "for this place" in await refused(node, signed(key, X_Vault_AWS_IAM_Server_ID="other.example.com"))
-    assert "another host" in await refused(node, signed(key, "sts.example.com", **ours))
-    assert "another host" in await refused(node, signed(key, "iam.amazonaws.com", **ours))
-    assert "something else" in await refused(node, signed(key, body="Action=GetSessionToken", **ours))
-    assert "something else" in await refused(node, signed(key, body=f"{BODY}&Action=GetSessionToken", **ours))
+    assert "for this server" in await refused(node, signed(key))
+    assert "for this server" in await refused(node, signed(key, X_Vault_AWS_IAM_Server_ID="other.example.com"))
+    assert "other than STS" in await refused(node, signed(key, "sts.example.com", **ours))
+    assert "other than STS" in await refused(node, signed(key, "iam.amazonaws.com", **ours))
+    assert "not a plain GetCallerIdentity" in await refused(node, signed(key, body="Action=GetSessionToken", **ours))
+    assert "not a plain GetCallerIdentity" in await refused(
+        node, signed(key, body=f"{BODY}&Action=GetSessionToken", **ours)
+    )
     assert "not allowed" in await refused(node, signed(key, **ours, X_Amz_Target="Other"))
-    assert "something else" in await refused(node, signed(key, body=f"{BODY}\r\n\r\nPOST / HTTP/1.1", **ours))
+    assert "not a plain GetCallerIdentity" in await refused(
+        node, signed(key, body=f"{BODY}\r\n\r\nPOST / HTTP/1.1", **ours)
+    )
     assert "not allowed" in await refused(node, signed(key, **ours, Range="bytes=0-1"))
-    assert "not as long" in await refused(node, signed(key, **ours, Content_Length="7"))
+    assert "Content-Length" in await refused(node, signed(key, **ours, Content_Length="7"))
     right = signed(key, **ours)
     for url in ("https://sts.amazonaws.com/?Action=GetSessionToken", "https://sts.amazonaws.com/other", "http://["):
         with pytest.raises(Unauthenticated):
@@ -266,7 +270,7 @@ async def test_an_instance_logs_in_with_its_document_and_a_nonce(amazon: Amazon,
     assert "config/certificate" in await refused(node, Vouching().document(machine.id))
     older = aws.document(machine.id, imageId=machine.image, pendingTime="2025-01-01T00:00:00Z")
     assert "older" in await refused(node, {**older, "nonce": nonce})
-    assert "does not know" in await refused(node, aws.document("i-0123456789abcdef0", imageId=machine.image))
+    assert "does not exist in EC2" in await refused(node, aws.document("i-0123456789abcdef0", imageId=machine.image))
     assert "bound_region" in await refused(node, aws.document(machine.id, region="us-east-1"))
     await renew(node, found)
     assert (await node.ask("read", f"auth/aws/identity-accesslist/{machine.id}"))["role"] == "web"
@@ -275,7 +279,7 @@ async def test_an_instance_logs_in_with_its_document_and_a_nonce(amazon: Amazon,
         await renew(node, found)
     once = [login(node, {**mine, "nonce": ""}) for _ in range(4)]
     assert sum(isinstance(one, dict) for one in await asyncio.gather(*once, return_exceptions=True)) == 1
-    assert "may not again" in await refused(node, {**mine, "nonce": ""})
+    assert "reauthentication is disallowed" in await refused(node, {**mine, "nonce": ""})
 
 
 @pytest.mark.slow
@@ -286,10 +290,10 @@ async def test_a_principal_is_the_instance_that_its_session_names(amazon: Amazon
     await bind(node, **inferred, bound_iam_instance_profile_arn=profile, bound_iam_role_arn=role)
     found = await login(node, signed(amazon.keys["Web"]))
     assert found["metadata"]["instance_id"] == machine.id
-    assert "no instance" in await refused(node, signed(amazon.keys["ada"]))
+    assert "not an EC2 instance" in await refused(node, signed(amazon.keys["ada"]))
     await bind(node, "any", **inferred, bound_ami_id=machine.image)
     await login(node, signed(amazon.keys["Web"]), "any")
-    assert "of account" in await refused(node, signed(amazon.keys["another's Web"]), "any")
+    assert "belongs to account" in await refused(node, signed(amazon.keys["another's Web"]), "any")
     await bind(node, bound_ami_id="ami-other")
     assert "bound_ami_id" in await refused(node, signed(amazon.keys["Web"]))
 

@@ -256,5 +256,5 @@ def test_who_may_not_and_who_is_unknown_hear_so(running, azure):
         reader.make(SecretClient).set_secret("open", "x")
     assert (refused.value.status_code, refused.value.error.code) == (403, "Forbidden")
     reader.credential = reader.logged_in(reader.identity[0], "not-its-secret")
-    with pytest.raises(ClientAuthenticationError, match="secret id is wrong"):
+    with pytest.raises(ClientAuthenticationError, match="secret ID is invalid"):
         reader.make(SecretClient).get_secret("open")

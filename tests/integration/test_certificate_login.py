@@ -44,7 +44,7 @@ def test_who_holds_a_certificate_logs_in_at_every_node(running: Running, holdfas
     holdfast("write auth/cert/certs/later token_policies=later certificate=-", stdin=later.pem)
     eventually(lambda: holdfast.run(login, **other).code == 0, "an authority that came later counts")
     assert "later" in holdfast(login, **other)
-    assert "no role takes it" in holdfast(f"{login} name=web", code=2, **other)
+    assert "no role accepts it" in holdfast(f"{login} name=web", code=2, **other)
     assert holdfast("kv list secret/", code=2, **here), "nobody needs a certificate"
 
 

@@ -53,7 +53,7 @@ async def login(node: CoreNode, ticket: bytes | None = None) -> dict[str, Any]:
 
 async def refused(node: CoreNode, ticket: bytes | None = None) -> str:
     """What the log says."""
-    with pytest.raises(Unauthenticated, match="the ticket is missing"), capture_logs() as logs:
+    with pytest.raises(Unauthenticated, match="ticket is missing"), capture_logs() as logs:
         await login(node, ticket)
     return str(next(line["reason"] for line in logs if line["event"] == "login_refused"))
 
@@ -72,13 +72,13 @@ async def test_a_ticket_for_this_service_counts_once(realm: Kerberos) -> None:
     found = await login(node, ticket)
     assert found["policies"] == ["default", "staff"]
     assert found["metadata"] == {"user": "ada", "realm": "EXAMPLE.COM"}
-    assert "shown before" in await refused(node, ticket)
-    assert "shown before" in await refused(node, unwrapped(ticket)), "it is the same ticket in other words"
+    assert "is a replay" in await refused(node, ticket)
+    assert "is a replay" in await refused(node, unwrapped(ticket)), "it is the same ticket in other words"
     work = node.periodic_work(KerberosMethod())
     await work.step()
-    assert "shown before" in await refused(node, ticket), "nothing is forgotten too early"
-    assert "does not count" in await refused(node, b"no ticket")
-    assert "does not count" in await refused(node, ticket[:-8] + bytes(8))
+    assert "is a replay" in await refused(node, ticket), "nothing is forgotten too early"
+    assert "ticket is invalid" in await refused(node, b"no Kerberos ticket")
+    assert "ticket is invalid" in await refused(node, ticket[:-8] + bytes(8))
     await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
     await node.ask("update", "auth/kerberos/config", config(realm, token_policies="others"))
     with pytest.raises(FailedPrecondition, match="log in again"):
@@ -117,7 +117,7 @@ async def test_a_directory_says_which_groups_somebody_is_in(realm: Kerberos, tmp
         await node.ask("update", "auth/kerberos/groups/ops", {"policies": "ops"})
         assert (await login(node))["policies"] == ["default", "ops", "staff"]
         await node.ask("update", "auth/kerberos/config/ldap", {**where, **below, "userdn": f"ou=groups,{BASE}"})
-        assert "knows nobody" in await refused(node)
+        assert "no user with this name" in await refused(node)
 
 
 def test_clients_of_kerberos_log_in_by_http(

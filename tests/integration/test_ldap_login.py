@@ -82,7 +82,7 @@ async def test_other_ways_to_the_directory(directory: Slapd, how: str) -> None:
 )
 async def test_nobody_else_gets_in_and_all_are_refused_alike(directory: Slapd, name: str, password: str) -> None:
     node = await node_with(searching(directory))
-    with pytest.raises(Unauthenticated, match="user name or the password is wrong"):
+    with pytest.raises(Unauthenticated, match="invalid username or password"):
         await login(node, name, password)
 
 
@@ -99,7 +99,7 @@ async def test_the_password_of_who_searches_goes_to_no_other_server(directory: S
 async def test_a_refusal_of_another_kind_looks_like_a_wrong_password(directory: Slapd) -> None:
     """This directory takes no names in the form of Active Directory, and says so."""
     node = await node_with(searching(directory, binddn="", bindpass="", upndomain="example.com"))
-    with pytest.raises(Unauthenticated, match="user name or the password is wrong"):
+    with pytest.raises(Unauthenticated, match="invalid username or password"):
         await login(node, "ada")
 
 
@@ -112,11 +112,11 @@ async def test_an_empty_password_is_no_login(directory: Slapd) -> None:
 
 async def test_what_is_wrong_with_the_directory_is_said_without_a_password(directory: Slapd) -> None:
     node = await node_with(searching(directory, bindpass="not that"))
-    with pytest.raises(Unavailable, match="does not take binddn") as wrong:
+    with pytest.raises(Unavailable, match="rejected binddn") as wrong:
         await login(node, "ada")
     assert "not that" not in str(wrong.value)
     other = searching(directory, url=directory.secure)  # whose certificate nobody here trusts
-    with pytest.raises(Unavailable, match="cannot be asked"):
+    with pytest.raises(Unavailable, match="cannot be reached"):
         await login(await node_with(other), "ada")
     shown = await node.ask("read", "auth/ldap/config")
     assert "not that" not in repr(shown)

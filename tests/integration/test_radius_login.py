@@ -47,9 +47,9 @@ async def test_who_is_known_there_gets_in_and_is_locked_out_after_guessing(port:
     with pytest.raises(Unauthenticated):
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
     assert (await login(node, "ada"))["policies"] == ["default", "ops", "staff"]
-    with pytest.raises(Unauthenticated, match="user name or the password is wrong"), capture_logs() as logs:
+    with pytest.raises(Unauthenticated, match="invalid username or password"), capture_logs() as logs:
         await login(node, "nobody")
-    assert "does not accept" in next(line["reason"] for line in logs if line["event"] == "login_refused")
+    assert "rejected the username" in next(line["reason"] for line in logs if line["event"] == "login_refused")
     for _ in range(5):
         with pytest.raises(Unauthenticated):
             await login(node, "ada", "wrong")
@@ -59,7 +59,7 @@ async def test_who_is_known_there_gets_in_and_is_locked_out_after_guessing(port:
 
 async def test_another_secret_is_no_wrong_password_and_is_not_shown(port: int) -> None:
     node = await node_with(port, secret="of another server", read_timeout=1)
-    with pytest.raises(Unavailable, match="see host, port and secret"):
+    with pytest.raises(Unavailable, match="check host, port and secret"):
         await login(node, "ada")
     assert "of another server" not in repr(await node.ask("read", "auth/radius/config"))
     await node.ask("update", "auth/radius/config", {"host": "127.0.0.1", "port": port})  # the secret stays

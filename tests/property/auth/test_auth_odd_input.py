@@ -67,7 +67,7 @@ def test_a_signed_document_is_read_if_it_has_every_field_and_refused_otherwise(c
     if isinstance(content, dict) and all(isinstance(content.get(name), str) for name in FIELDS):
         assert documents.verified(data, [SIGNER_PEM]).instance_id == content["instanceId"]
     else:
-        with pytest.raises(Refused, match=r"^the document cannot be read"):
+        with pytest.raises(Refused, match=r"^the identity document is malformed"):
             documents.verified(data, [SIGNER_PEM])
 
 

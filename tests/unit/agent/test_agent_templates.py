@@ -75,9 +75,9 @@ def test_other_marks_may_stand_around_actions() -> None:
         ('a\n{{ key "x" }}', 'line 2: the function "key" is not supported'),
         ('{{ define "x" }}{{ end }}', '"define" is not supported'),
         ("{{ if true }}", '"if" has no "end"'),
-        ("{{ end }}", "ends nothing"),
+        ("{{ end }}", "no block is open"),
         ("{{ .x", "does not end"),
-        ("{{ 'a' }}", "character without meaning"),
+        ("{{ 'a' }}", "invalid character"),
         ("{{ break }}", "range"),
         ("{{ 1 2 }}", "only functions"),
         ("{{ }}", "missing"),
@@ -94,13 +94,13 @@ def test_what_cannot_be_is_refused_before_anything_is_read(source: str, words: s
 @pytest.mark.parametrize(
     ("source", "words"),
     [
-        (WITH + "\n{{ .Data.data.missing }}{{ end }}", "line 2: there is no member 'missing'"),
+        (WITH + "\n{{ .Data.data.missing }}{{ end }}", "line 2: the field 'missing' does not exist"),
         (WITH + "{{ .Data.data.password | parseInt }}{{ end }}", "parseInt"),
-        (WITH + "{{ .Data.data.password.x }}{{ end }}", "no members"),
-        ("{{ $x }}", "no variable"),
-        ('{{ eq 1 "1" }}', "two kinds"),
-        ('{{ lt "a" 1 }}', "no order"),
-        ("{{ join 1 }}", "join does not take"),
+        (WITH + "{{ .Data.data.password.x }}{{ end }}", "no fields"),
+        ("{{ $x }}", "undefined variable"),
+        ('{{ eq 1 "1" }}', "different types"),
+        ('{{ lt "a" 1 }}', "cannot be ordered"),
+        ("{{ join 1 }}", "invalid arguments for join"),
     ],
 )
 def test_an_error_names_the_line_and_no_secret(source: str, words: str) -> None:

@@ -282,7 +282,7 @@ async def test_while_a_disk_hangs_the_queue_is_bounded_and_who_gave_up_is_left_o
         assert await asyncio.to_thread(begun.wait, 30)
         waiting = [asyncio.create_task(sink.write(entry(n))) for n in range(1, file_module._WAITING_MAX + 1)]
         await asyncio.sleep(0)
-        with pytest.raises(FailedPrecondition, match="wait already"):
+        with pytest.raises(FailedPrecondition, match="queue is full"):
             await sink.write(entry(9_999))
         for task in waiting[1:]:
             task.cancel()

@@ -160,7 +160,7 @@ async def test_lines_reach_udp_and_unix_receivers_and_too_long_ones_are_refused(
         options = {"address": f"127.0.0.1:{udp.getsockname()[1]}", "socket_type": "udp"}
         sink = await SocketDevice().open(options, chain(), node_id="node-1")
         await sink.write(entry(1))
-        with pytest.raises(FailedPrecondition, match="over the"):
+        with pytest.raises(FailedPrecondition, match="exceeds this device"):
             await sink.write(entry(2, 70_000))  # not in its data
         await sink.write(entry(3, 60_000))
         received = udp.recv(70_000) + udp.recv(70_000)

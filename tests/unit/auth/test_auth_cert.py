@@ -43,7 +43,7 @@ async def login(node: CoreNode, held: Held | None, name: str = "") -> dict[str, 
 
 async def refused(node: CoreNode, held: Held | None, name: str = "web") -> str:
     """What the log says; who asks always learns the same."""
-    with pytest.raises(Unauthenticated, match="missing, or no role takes it"), capture_logs() as logs:
+    with pytest.raises(Unauthenticated, match="missing, or no role accepts it"), capture_logs() as logs:
         await login(node, held, name)
     (line,) = [line for line in logs if line["event"] == "login_refused"]
     assert line["method"] == "cert"
@@ -74,13 +74,13 @@ async def test_nobody_else_is_let_in(authority: Authority) -> None:
     await node.core.handle(node.request("update", "auth/cert/login", token="", certificates=held.chain, **local))
     assert "token_bound_cidrs" in await refused(node, held)
     node = await node_with(authority)
-    assert "shown no certificate" in await refused(node, None)
-    assert "no authority of the role" in await refused(node, Authority(now=NOW).issue())
-    assert "no such role" in await refused(node, held, "others")
+    assert "presented no certificate" in await refused(node, None)
+    assert "does not chain to a CA" in await refused(node, Authority(now=NOW).issue())
+    assert "role does not exist" in await refused(node, held, "others")
     node.time += 1
-    assert "has ended" in await refused(node, authority.issue(days=0))
+    assert "has expired" in await refused(node, authority.issue(days=0))
     for_servers = x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.SERVER_AUTH])
-    assert "for clients" in await refused(node, authority.issue(more=[for_servers]))
+    assert "client authentication" in await refused(node, authority.issue(more=[for_servers]))
 
 
 @pytest.mark.parametrize(
@@ -184,7 +184,7 @@ async def test_an_overdue_list_refuses_by_choice(authority: Authority) -> None:
     await node.ask("update", "auth/cert/crls/main", {"crl": old})
     await login(node, held)
     await node.ask("update", "auth/cert/crls/main", {"crl": old, "fail_open": False})
-    assert "overdue" in await refused(node, held)
+    assert "past its next update" in await refused(node, held)
 
 
 async def test_a_list_is_fetched_from_where_it_is_named_and_again_when_it_is_old(authority: Authority) -> None:
@@ -287,7 +287,7 @@ def test_an_ocsp_answer_about_another_authority_says_nothing() -> None:
         chain, trusted = (held.certificate, authority.held.certificate), (responder.held.certificate,)
         with answering(lambda _, answer=answer: (200, answer)) as url:
             found.append(check_asked(chain, (url,), trusted, False, False, now))
-    assert found == ["", "the OCSP server says nothing of the certificate"]
+    assert found == ["", "the response of the OCSP server does not cover the certificate"]
 
 
 def ocsp_answers(authority: Authority, folder: Path, *, good: Sequence[Held], revoked: Sequence[Held]) -> Any:

@@ -61,7 +61,10 @@ async def login(node: CoreNode, method: str, shown: str, role: str = "web", **mo
 
 async def refused(node: CoreNode, method: str, shown: str, role: str = "web") -> str:
     """What the log says."""
-    with pytest.raises(Unauthenticated, match="that this role takes, or it has ended"), capture_logs() as logs:
+    with (
+        pytest.raises(Unauthenticated, match="invalid or expired, or the role does not accept"),
+        capture_logs() as logs,
+    ):
         await login(node, method, shown, role)
     return str(next(line["reason"] for line in logs if line["event"] == "login_refused"))
 
@@ -103,10 +106,10 @@ async def test_a_managed_identity_of_azure_logs_in(cloud: Cloud) -> None:
     found = await login(node, "azure", identity(node), vm_name="vm-1", subscription_id="sub-1")
     assert found["policies"] == ["default", "web"]
     assert found["metadata"]["resource_name"] == "vm-1"
-    assert "aud holds none" in await refused(node, "azure", identity(node, aud="https://others.example.com"))
+    assert "aud claim matches none" in await refused(node, "azure", identity(node, aud="https://others.example.com"))
     other = identity(node, tid="t-2", iss="https://sts.windows.net/t-2/")
     assert "another tenant" in await refused(node, "azure", other), "whose tokens have the same keys"
-    assert "it has ended" in await refused(node, "azure", identity(node, exp=int(node.time) - 600))
+    assert "has expired" in await refused(node, "azure", identity(node, exp=int(node.time) - 600))
     assert "signature" in await refused(node, "azure", identity(node)[:-6] + "AAAAAA")
     assert "bound_subscription_ids" in await refused(node, "azure", identity(node, xms_mirid=""))
     assert set(cloud.asked) == {"/keys"}
@@ -142,7 +145,7 @@ async def test_azure_is_asked_where_a_machine_runs(cloud: Cloud) -> None:
     await node.ask("update", "auth/azure/config", config)  # the secret stays
     found = await login(node, "azure", identity(node))
     assert found["metadata"]["location"] == "westeurope"
-    assert "is of something else" in await refused(node, "azure", identity(node, "ManagedIdentity/identities/i-1"))
+    assert "another resource type" in await refused(node, "azure", identity(node, "ManagedIdentity/identities/i-1"))
     cloud.machines[place] = {"location": "eastus"}
     assert "bound_locations" in await refused(node, "azure", identity(node))
     await check_renewal(node, "azure", found, bound_locations="eastus")
@@ -170,10 +173,10 @@ async def test_an_instance_of_google_logs_in(cloud: Cloud) -> None:
     found = await login(node, "gcp", instance(node))
     assert found["policies"] == ["default", "web"]
     assert found["metadata"]["instance_name"] == "web-1"
-    assert "aud holds none" in await refused(node, "gcp", instance(node, aud="http://vault/other-web"))
-    assert "aud holds none" in await refused(node, "gcp", instance(node, aud="http://novault/web"))
-    assert "not the token of an instance" in await refused(node, "gcp", instance(node, google=None))
-    assert "account's own" in await refused(node, "gcp", token(node, "account", iss=ACCOUNT, sub=ACCOUNT))
+    assert "aud claim matches none" in await refused(node, "gcp", instance(node, aud="http://vault/other-web"))
+    assert "aud claim matches none" in await refused(node, "gcp", instance(node, aud="http://novault/web"))
+    assert "does not identify an instance" in await refused(node, "gcp", instance(node, google=None))
+    assert "self-signed" in await refused(node, "gcp", token(node, "account", iss=ACCOUNT, sub=ACCOUNT))
     await check_renewal(node, "gcp", found, bound_regions="us-east1")
     assert cloud.asked == ["/oauth2/v3/certs"]
 
@@ -190,16 +193,16 @@ async def test_google_is_asked_for_labels_and_groups_of_an_instance(cloud: Cloud
     await node.ask("update", "auth/gcp/config", places | {"credentials": json.dumps(key)})
     assert pem not in repr(await node.ask("read", "auth/gcp/config"))
     await node.ask("update", "auth/gcp/config", places)  # who changes something else need not know them
-    with pytest.raises(InvalidArgument, match="credentials are missing"):  # or they would go where somebody else says
+    with pytest.raises(InvalidArgument, match="credentials is missing"):  # or they would go where somebody else says
         await node.ask(
             "update", "auth/gcp/config", {"custom_endpoint": {"api": cloud.url, "compute": "https://x.test"}}
         )
     place = "/compute/v1/projects/shop/zones/europe-west3-a"
     here = f"{place}/instances/web-1"
-    assert "does not know" in await refused(node, "gcp", instance(node))
+    assert "does not exist" in await refused(node, "gcp", instance(node))
     known = {"id": "42", "selfLink": f"https://compute.example.com{here}", "labels": {"env": "prod", "team": "db"}}
     cloud.machines[here] = known
-    assert "bound_labels wants team:web" in await refused(node, "gcp", instance(node))
+    assert "lacks the label team:web" in await refused(node, "gcp", instance(node))
     known["labels"] = {"env": "prod", "team": "web", "more": ""}
     await login(node, "gcp", instance(node))
     await node.ask("update", "auth/gcp/role/web", {"bound_instance_groups": "db,front"})

@@ -71,7 +71,7 @@ async def login(node: CoreNode, token: str) -> dict[str, Any]:
 
 async def refused(node: CoreNode, token: str) -> str:
     """What the log says."""
-    with pytest.raises(Unauthenticated, match="GitHub does not know"), capture_logs() as logs:
+    with pytest.raises(Unauthenticated, match="GitHub token is invalid"), capture_logs() as logs:
         await login(node, token)
     return str(next(line["reason"] for line in logs if line["event"] == "login_refused"))
 
@@ -81,8 +81,8 @@ async def test_members_get_the_policies_of_their_teams(github: GitHub) -> None:
     found = await login(node, "ghp_ada")
     assert found["policies"] == ["default", "dev", "staff"], "a team of another organisation counts for nothing"
     assert found["metadata"] == {"username": "Ada", "org": "Acme"}
-    assert "not in the organisation" in await refused(node, "ghp_eve")
-    assert "does not take the token" in await refused(node, "ghp_guessed")
+    assert "not in the organization" in await refused(node, "ghp_eve")
+    assert "rejected the token" in await refused(node, "ghp_guessed")
     token = found["client_token"]
     await node.core.handle(node.request("update", "auth/token/renew-self", token=token))
     await node.ask("update", "auth/github/map/users/ada", {"value": "own"})
@@ -101,14 +101,14 @@ async def test_an_organisation_is_known_by_its_id_however_many_somebody_is_in(gi
     github.people["ghp_ada"] = ("Ada", [*many, {"login": "renamed", "id": 7}], [])
     await login(node, "ghp_ada")
     github.people["ghp_ada"] = ("Ada", [{"login": "Acme", "id": 9}], [])  # who has the name by now
-    assert "not in the organisation" in await refused(node, "ghp_ada")
+    assert "not in the organization" in await refused(node, "ghp_ada")
     with pytest.raises(InvalidArgument, match="organization_id"):
         await node_with(github, "hidden")
 
 
 @pytest.mark.parametrize("body", [b'{"login": "ada"}', b'"ada"', b"7"])
 def test_a_server_that_is_not_githubs_lets_nobody_in(body: bytes) -> None:
-    with answering(lambda _: (200, body)) as url, pytest.raises(Unavailable, match="see base_url"):
+    with answering(lambda _: (200, body)) as url, pytest.raises(Unavailable, match="check base_url"):
         member(url, 1, "x")
 
 

@@ -59,7 +59,7 @@ async def test_a_token_that_reviews_itself_and_does_not_count_is_a_wrong_token()
 
 def test_an_error_of_aws_quotes_no_text_of_the_server() -> None:
     body = b"<Response><Errors><Error><Code>key AKIA1 of ada</Code><Message>x</Message></Error></Errors></Response>"
-    with answering(lambda _: (403, body)) as url, pytest.raises(Unavailable, match="see the keys") as raised:
+    with answering(lambda _: (403, body)) as url, pytest.raises(Unavailable, match="check the credentials") as raised:
         api.instance(api.Access("ec2", url, "x", "x", "eu-west-1"), "i-1")
     assert "ada" not in raised.value.message
 

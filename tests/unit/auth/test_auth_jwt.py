@@ -93,19 +93,19 @@ async def test_a_proof_that_counts_once_does_so_when_it_is_shown_many_times_at_o
 @pytest.mark.parametrize(
     ("claims", "role", "reason"),
     [
-        ({"aud": "others"}, {}, "aud holds none"),
-        ({"aud": None}, {}, "aud holds none"),
-        ({"exp": 1_700_000_000, "iat": 1_699_999_000}, {}, "it has ended"),
+        ({"aud": "others"}, {}, "aud claim matches none"),
+        ({"aud": None}, {}, "aud claim matches none"),
+        ({"exp": 1_700_000_000, "iat": 1_699_999_000}, {}, "has expired"),
         ({"exp": None, "iat": None}, {}, "neither exp"),
-        ({"iat": None}, {}, "begins later"),  # as Vault: without iat and nbf it is valid for its last minutes only
-        ({"nbf": 1_900_000_000}, {}, "begins later"),
-        ({"iss": "https://elsewhere.example.com"}, {}, "iss is another"),
+        ({"iat": None}, {}, "not valid yet"),  # as Vault: without iat and nbf it is valid for its last minutes only
+        ({"nbf": 1_900_000_000}, {}, "not valid yet"),
+        ({"iss": "https://elsewhere.example.com"}, {}, "iss claim does not match"),
         ({"sub": ""}, {}, "user_claim"),
         ({"sub": "ada\x1b[2J"}, {}, "control characters"),
         ({"sub": "a" * 513}, {}, "too long"),
-        ({"exp": float("nan")}, {}, "a time in it is none"),
-        ({"exp": 10**400}, {}, "a time in it is none"),
-        ({}, {"bound_subject": "build-8"}, "sub is another"),
+        ({"exp": float("nan")}, {}, "out of range"),
+        ({"exp": 10**400}, {}, "out of range"),
+        ({}, {"bound_subject": "build-8"}, "sub claim does not match"),
         ({"env": "test"}, {"bound_claims": {"env": ["prod", "stage"]}}, "the claim env"),
         ({"ref": "tags/v1"}, {"bound_claims": {"ref": "heads/*"}, "bound_claims_type": "glob"}, "the claim ref"),
         ({"ref": "heads/main"}, {"bound_claims": {"ref": "heads/*"}}, "the claim ref"),

@@ -62,17 +62,17 @@ async def made(node: CoreNode, **tag: Any) -> str:
 
 async def test_a_tag_leaves_an_instance_less_than_its_role(machine: Machine) -> None:
     node = await node_with(token_max_ttl="2h")
-    assert "not made for this role" in await refused(node), "it has none"
+    assert "not created for this role" in await refused(node), "it has none"
     machine.tagged(value := await made(node, policies="web", max_ttl="1h", instance_id="i-1"))
     found = await login(node)
     assert (found["policies"], found["lease_duration"]) == (["default", "web"], 3600)
     await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
     machine.tagged(value.replace("p=web", "p=db"))
-    assert "not made for this role" in await refused(node), "whoever may write tags gives themselves nothing"
+    assert "not created for this role" in await refused(node), "whoever may write tags gives themselves nothing"
     machine.tagged(await made(node, instance_id="i-2"))
     assert "another instance" in await refused(node)
     machine.tagged(await made(node, policies="root-shell"))
-    assert "policies that the role has not" in await refused(node)
+    assert "policies that the role does not have" in await refused(node)
     machine.tagged(await made(node))
     assert (await login(node))["policies"] == ["db", "default", "web"]
     with pytest.raises(FailedPrecondition, match="log in again"):  # it has another tag by now
@@ -91,9 +91,9 @@ async def test_a_tag_is_taken_back_and_counts_for_its_role_alone(machine: Machin
     other = {"auth_type": "ec2", "bound_account_id": ACCOUNT, "role_tag": "holdfast"}
     await node.ask("update", "auth/aws/role/other", other)
     machine.tagged((await node.ask("update", "auth/aws/role/other/tag"))["tag_value"])
-    assert "not made for this role" in await refused(node)
+    assert "not created for this role" in await refused(node)
     for tag in ({"policies": ["a:b"]}, {"policies": ["p" * 99, "q" * 99, "r" * 99]}):
         with pytest.raises(InvalidArgument, match="tag"):
             await made(node, **tag)
-    with pytest.raises(InvalidArgument, match="no role tag"):
+    with pytest.raises(InvalidArgument, match="neither a role tag"):
         await node.ask("update", "auth/aws/roletag-denylist/nonsense")
