@@ -39,6 +39,10 @@ logging.getLogger("urllib3.connection").setLevel(logging.ERROR)  # its warnings 
 class HttpError(ConnectionError):
     """No complete response arrived. The message is a short reason, such as "Connection refused"."""
 
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason)
+        self.strerror = reason  # where code that handles any OSError looks for a reason that is safe to log
+
 
 class UntrustedCertificate(HttpError):
     """The server's certificate failed verification. The message is OpenSSL's reason."""

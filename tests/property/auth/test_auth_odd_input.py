@@ -54,7 +54,7 @@ FIELDS = ("instanceId", "accountId", "region", "imageId", "pendingTime")
 
 @given(st.binary(), st.text() | st.binary().map(encoded))
 def test_a_document_with_a_wrong_signature_is_refused(text: bytes, signature: str) -> None:
-    with pytest.raises(Refused, match=r"signature|has signed"):
+    with pytest.raises(Refused, match=r"signature|verifies the"):
         documents.verified({"pkcs7": "", "identity": encoded(text), "signature": signature}, [SIGNER_PEM])
 
 

@@ -96,7 +96,7 @@ async def test_a_proof_that_counts_once_does_so_when_it_is_shown_many_times_at_o
         ({"aud": "others"}, {}, "aud claim matches none"),
         ({"aud": None}, {}, "aud claim matches none"),
         ({"exp": 1_700_000_000, "iat": 1_699_999_000}, {}, "has expired"),
-        ({"exp": None, "iat": None}, {}, "neither exp"),
+        ({"exp": None, "iat": None}, {}, "none of the claims exp"),
         ({"iat": None}, {}, "not valid yet"),  # as Vault: without iat and nbf it is valid for its last minutes only
         ({"nbf": 1_900_000_000}, {}, "not valid yet"),
         ({"iss": "https://elsewhere.example.com"}, {}, "iss claim does not match"),

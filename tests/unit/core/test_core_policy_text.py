@@ -82,7 +82,7 @@ def test_an_empty_policy_has_no_rules() -> None:
         ('path "a/{{identity.entity.metadata.}}" { capabilities = [] }', "line 1, column 1", "no such template"),
         ('path "{{identity.entity.id}}*/b" { capabilities = [] }', "line 1, column 1", "last character"),
         ('path "a" { policy = "read" capabilities = [] }', "line 1, column 21", "not both"),
-        ('path "a" { x = <<E\n  E\n}', "line 2, column 1", "not indented"),
+        ('path "a" { x = <<E\n  E\n}', "line 2, column 1", "may be indented only"),
         ("path ?", "line 1, column 6", "unexpected character"),
         ('path "\\q" {}', "line 1, column 6", "escape"),
         ('path "a" = 1', "line 1, column 10", 'expected "{"'),
