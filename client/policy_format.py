@@ -136,12 +136,12 @@ class _Reader:
         if token.kind == "mark" and token.text == "{":
             return self._deep(depth, "}")
         if token.kind != "mark" or token.text != "[":
-            refuse(token.at, 'expected a value: a string between quotes, a number, true, false, "[" or "{"')
+            refuse(token.at, 'expected a value: a quoted string, a number, true, false, "[" or "{"')
         return self._list(token, depth + 1)
 
     def _deep(self, depth: int, closing: str) -> _Body:
         if depth > DEPTH_MAX:
-            refuse(self.next.at, f"this is nested over {DEPTH_MAX} levels deep")
+            refuse(self.next.at, f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         loose, self._comments = self._comments, []
         body = self.body(closing=closing, depth=depth)
         self._comments = loose
@@ -149,7 +149,7 @@ class _Reader:
 
     def _list(self, opening: _Token, depth: int) -> _List:
         if depth > DEPTH_MAX:
-            refuse(self.next.at, f"this is nested over {DEPTH_MAX} levels deep")
+            refuse(self.next.at, f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         found = _List()
         loose, self._comments = self._comments, []
         while not (self.next.kind == "mark" and self.next.text == "]"):

@@ -1,0 +1,22 @@
+"""A running node sends outbound HTTP through the proxy in its node.yaml."""
+
+from support.answering import Asked, answering
+from support.running import configured, eventually, running_cluster
+
+
+def test_audit_entries_go_through_the_configured_proxy() -> None:
+    targets: list[str] = []
+
+    def forward(request: Asked) -> tuple[int, bytes]:
+        targets.append(request.path)
+        return 200, b""
+
+    with (
+        answering(forward) as proxy,
+        running_cluster(1, configured(outbound_proxy={"url": proxy})) as running,
+        running.client() as client,
+    ):
+        client.logical.write("sys/audit/remote", {"type": "http", "options": {"uri": "http://audit.invalid/in"}})
+        client.logical.read("auth/token/lookup-self")
+        eventually(lambda: targets, "the proxy receives an audit entry")
+    assert set(targets) == {"http://audit.invalid/in"}
