@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -13,17 +14,21 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.ranges import Stored, digest_of
-from holdfast.cluster.replication.records import Bookmark, Mode, Standing
+from holdfast.cluster.replication.records import Bookmark, KeyRange, Mode, Standing
 from holdfast.cluster.replication.remote_primary import RemotePrimary
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Change, Put
 from holdfast.storage.keyring import split_link
+from holdfast.storage.keys import successor
 
 if TYPE_CHECKING:
     from holdfast.cluster.replication.receiver import Progress
 
 WRITTEN_BYTES = 1024 * 1024
 """How much is committed at a time, less the last record."""
+
+DELETED_RECORDS = 250
+"""How many excluded records are deleted at a time. Their keys fit in WRITTEN_BYTES."""
 
 _REVISION_BYTES = 8
 
@@ -57,6 +62,8 @@ class Copying:
         self._extent = b""
         self._start: wire.Place | None = None
         self._latest: wire.Place | None = None
+        self._index_min = 0
+        self._unsettled: tuple[KeyRange, ...] | None = None
 
     async def run(self) -> Bookmark:
         """Copy what differs. Returns the bookmark from which the feed goes on. Raises PrimaryTrouble and what `commit`
@@ -81,6 +88,23 @@ class Copying:
                 break
         return await self._finish()
 
+    async def apply_filter_change(self, before: Bookmark, pulled: wire.Pulled) -> None:
+        """Delete what the filter now excludes, and copy what it now includes. All other records stay as they are at the
+        bookmark, from which the feed goes on, so they can be served meanwhile. Raises as `run`."""
+        change, state = pulled.filter_change, self._raft.state
+        assert change is not None
+        removed = [keys for keys in change.excluded if next(state.stored_between(*keys), None) is not None]
+        added = [(prefix, successor(prefix) or b"") for prefix in change.added]
+        self._start = wire.Place(before.index, before.digest, before.revision, before.restored_at)
+        self._extent, self._index_min, self._unsettled = pulled.extent, pulled.head, (*removed, *added)
+        self._read_at(replace(pulled.at, index=pulled.head))  # that node has the new filter
+        for start, end in removed:
+            while keys := [key for key, _ in islice(state.stored_between(start, end), DELETED_RECORDS)]:
+                await self._write([Change(0, (), (key,)) for key in keys])
+        for start, end in added:
+            await self._copy(start, end)
+        await self._finish()
+
     @property
     def _bookmark(self) -> Bookmark:
         held = self._held
@@ -89,14 +113,17 @@ class Copying:
             usable=self._usable,
             back=(held.epoch, held.revision, held.restored_at),
             back_requests_since_ms=held.requests_since_ms,
+            unsettled=self._unsettled,
         )
 
     @property
     def _from(self) -> int:
-        return 0 if self._start is None else self._start.index
+        return 0 if self._start is None else max(self._start.index, self._index_min)
 
     def _read_at(self, place: wire.Place) -> None:
         self._start = self._start or place
+        if place.restored_at != self._start.restored_at:
+            self._unsettled = None  # a restore at the primary affects every record
         if self._latest is None or place.index > self._latest.index:
             self._latest = place
 

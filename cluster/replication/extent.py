@@ -7,11 +7,12 @@ import hashlib
 from bisect import bisect_right
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import pairwise
 
 import msgspec
 
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication.records import CANARY_KEY, Filter, Mode
+from holdfast.cluster.replication.records import CANARY_KEY, Filter, KeyRange, Mode
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Change, Put
 from holdfast.storage.keyring import split_link
@@ -40,6 +41,10 @@ class Extent:
     def has(self, key: bytes) -> bool:
         """Whether the secondary gets the record under a key."""
         return key >= self.first and (len(self._parts) == 1 or self._parts[bisect_right(self._starts, key) - 1][1])
+
+    def excluded_ranges(self) -> tuple[KeyRange, ...]:
+        """Return the key ranges that the filter excludes."""
+        return tuple((start, end) for (start, passes), (end, _) in pairwise(self._parts) if not passes)
 
     def records(self, state: StateMachine, after: bytes, until: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
         """The records of a state that it gets, between two keys: see `StateMachine.stored_after`."""

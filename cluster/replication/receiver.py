@@ -234,6 +234,14 @@ class Receiver:
             await self._forget_replaced()
         _log.info("replication_copied", index=bookmark.index, records=self.progress.received)
 
+    async def _apply_filter_change(self, primary: RemotePrimary, before: Bookmark, pulled: wire.Pulled) -> None:
+        standing = self._standings.following
+        assert standing is not None
+        self.progress.state = "copying"
+        await self._forget_replaced()
+        copying = Copying(self._raft, primary, standing, self.progress, self.commit, before=before)
+        await copying.apply_filter_change(before, pulled)
+
     async def _roll_back_if_stalled(self) -> None:
         """Abandon a copy that makes no progress, because this cluster cannot serve until the copy ends."""
         now_s = self._runtime.monotonic()
@@ -274,7 +282,10 @@ class Receiver:
                     return
                 if pulled.extent != bookmark.extent:
                     _log.info("replication_filter_changed")
-                    await self.commit((), pulled.at, replace(bookmark, digest=b""))
+                    if pulled.filter_change is None or not bookmark.whole:
+                        await self.commit((), pulled.at, replace(bookmark, digest=b""))
+                    else:
+                        await self._apply_filter_change(primary, bookmark, pulled)
                     return
                 progress = self.progress
                 progress.state, progress.trouble, progress.heard_s = "following", "", now_s
@@ -288,6 +299,8 @@ class Receiver:
                     lineage=pulled.at.lineage,
                     usable=bookmark.usable or pulled.at.index >= bookmark.whole_at,
                 )
+                if moved.whole and moved.unsettled is not None:
+                    moved = replace(moved, unsettled=None)
                 if moved.whole and moved.requests_since_ms is None:  # those of before came with the copy, without ids
                     moved = replace(moved, requests_since_ms=self._raft.cluster_time_ms)
                 settled = moved.requests_since_ms != bookmark.requests_since_ms
@@ -340,6 +353,7 @@ class Receiver:
             digest=bookmark.digest,
             bytes_max=PULL_BYTES,
             wait_ms=WAIT_MS,
+            extent=bookmark.extent,
         )
         return await primary.ask(wire.PULL, question, wire.Pulled, wait_s=WAIT_MS / 1000)
 

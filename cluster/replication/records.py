@@ -24,6 +24,10 @@ CANARY_KEY = cluster_key("replication/c")
 """Where the latest Canary is, in msgpack. It is sent although it is one of the cluster's own records."""
 
 
+KeyRange = tuple[bytes, bytes]
+"""The keys from the first up to, but not including, the second."""
+
+
 class Role(enum.Enum):
     """What a cluster is to others."""
 
@@ -81,7 +85,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     does not. without, within: what follows from that: what it does not get, and what of that it gets all the same; of
     all that fit a key the longest counts.
     paths: the denied paths, which also apply to mounts and namespaces that are created there later.
-    version: changes when the secondary has to compare its data; if empty, it has to after every change of the rules."""
+    version: changes when the secondary has to compare its data; if empty, it has to after every change of the rules.
+    base, added: the name of the extent before this version, and the prefixes that were not sent then and are now."""
 
     allow: bool = False
     named: tuple[bytes, ...] = ()
@@ -89,6 +94,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     within: tuple[bytes, ...] = ()
     paths: tuple[str, ...] = ()
     version: bytes = b""
+    base: bytes | None = None
+    added: tuple[bytes, ...] = ()
 
     @property
     def active(self) -> bool:
@@ -263,6 +270,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     usable: whether the state was of one moment once. Until it is so again, what is replaced is kept (`undo.py`).
     back: the epoch, the revision and `restored_at` of the state that one can go back to until then.
     extent: see Pulled.
+    unsettled: while the state is not whole, the only key ranges that are affected; None if all may be.
     requests_since_ms: see Standing; None: this was not settled yet. back_requests_since_ms: the same of `back`.
     """
 
@@ -280,6 +288,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     back: tuple[str, int, int] = ("", 0, 0)
     requests_since_ms: int | None = None
     back_requests_since_ms: int | None = None
+    unsettled: tuple[KeyRange, ...] | None = None
 
     @property
     def whole(self) -> bool:

@@ -159,6 +159,16 @@ class Replication:
         if not self.standings.whole:
             self.transitions.check_whole()
 
+    def check_serving(self) -> None:
+        """Raise Unavailable on a performance secondary while a copy may affect any record."""
+        if self.standings.unsettled is None:
+            self.transitions.check_whole()
+
+    def check_read(self, key: bytes) -> None:
+        """Raise Unavailable for a record that a change of the paths filter is adding or removing."""
+        if (unsettled := self.standings.unsettled) and any(start <= key < end for start, end in unsettled):
+            raise Unavailable("a change of the paths filter is being applied to this mount or namespace: retry shortly")
+
     def check(self, batch: Batch) -> None:
         """Raise what keeps a batch of this node from being proposed: a secondary's state is its primary's, but for the
         cluster's own records; and a primary may have been told to take no writes without a secondary."""
@@ -167,6 +177,8 @@ class Replication:
             return
         if self.standings.closed:
             self.refuse()
+        if not self.standings.whole and max(batch.written) >= FIRST_KEYS[Mode.PERFORMANCE]:
+            self.check_whole()  # a rollback of the copy would undo the write here
         if self.standings.secondary and KEYRING_KEY in batch.written:
             raise Unavailable("the key of the data is replaced at the primary")
         self.fence.check_writes()
@@ -283,7 +295,7 @@ class Replication:
         batch, own = split(asked.batch)
         if extent.first != FIRST_KEYS[Mode.PERFORMANCE] or own.puts or own.deletes or batch.replicated:
             raise FailedPrecondition("this secondary may not write that")
-        batch = await self._enforce_filter(batch, asked.secondary, extent)
+        batch = await self._enforce_filter(asked, batch, extent)
         self.check(batch)
         outcome = await self._raft.propose(batch, timeout_s=asked.timeout_ms / 1000)
         revision = self._raft.state.last_revision
@@ -293,9 +305,11 @@ class Replication:
             return wire.encode(wire.Proposed(revision, conflict=outcome.key))
         return wire.encode(wire.Proposed(revision, duplicate=outcome.response))
 
-    async def _enforce_filter(self, batch: Batch, secondary: str, extent: Extent) -> Batch:
+    async def _enforce_filter(self, asked: wire.Propose, batch: Batch, extent: Extent) -> Batch:
         """Return a secondary's batch, amended. Raise FailedPrecondition if it changes what the filter excludes."""
-        written = tuple(batch.written)
+        # A write that found nothing to change names its mount in a precondition.
+        written = tuple(batch.written) or tuple(one.key for one in asked.batch.preconditions)
+        secondary = asked.secondary
         if self.amend_filters is not None and self.standings.filters:
             try:
                 batch, filters = await self.amend_filters(batch, secondary)

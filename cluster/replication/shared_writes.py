@@ -19,7 +19,7 @@ from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePr
 from holdfast.cluster.replication.standings import Standings
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import NoLeader, NotLeader, OutcomeUnknown, Overloaded, Unavailable
-from holdfast.storage.batch import Batch, RequestRecord
+from holdfast.storage.batch import Batch, Precondition, RequestRecord
 from holdfast.storage.feature_level import FeatureLevel
 
 _SHARED = FIRST_KEYS[Mode.PERFORMANCE]
@@ -89,12 +89,14 @@ class SharedWrites:
         """Whether every node of this cluster completes a half-committed write when it is retried."""
         return self._raft.state.feature_level >= FeatureLevel.V0_3
 
-    async def catch_up(self, *, timeout_s: float) -> None:
-        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable."""
+    async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
+        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable, and
+        FailedPrecondition if the paths filter excludes the mount with this physical prefix."""
         self._check_leads()
+        empty = Batch(preconditions=(Precondition(mount, 0),) if mount else ())
         try:
             async with asyncio.timeout(timeout_s):
-                await self._shared(Batch(), timeout_s)
+                await self._shared(empty, timeout_s)
         except (TimeoutError, OutcomeUnknown):
             raise Unavailable("the primary did not respond in time, and nothing was changed: try again") from None
 

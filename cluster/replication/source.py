@@ -137,8 +137,18 @@ class Source:
                 total=self._total(at.index) if extent.whole else b"",
                 extent=extent.name,
                 sent_ms=self._runtime.now_ms(),
+                filter_change=self._filter_change(asked, caller, extent),
             )
         )
+
+    def _filter_change(self, asked: wire.Pull, caller: str, extent: Extent) -> wire.FilterChange | None:
+        if asked.extent in (None, extent.name):
+            return None
+        chosen = self._known(asked.secondary, caller)[1].filter
+        # The added records may need retained keyrings, which only a full copy brings.
+        if asked.extent != chosen.base or self._raft.state.revision(retained_keyrings.MARKER_KEY):
+            return None
+        return wire.FilterChange(chosen.added, extent.excluded_ranges())
 
     async def _pace(self, asked: wire.Pull) -> None:
         """Wait a little, if the last answer was just now and the secondary keeps up."""

@@ -11,6 +11,7 @@ from holdfast.cluster.replication.records import (
     Bookmark,
     Filter,
     Invitation,
+    KeyRange,
     Mode,
     Secondary,
     Standing,
@@ -35,6 +36,8 @@ class Standings:
         """The active filters that this cluster enforces as a primary, by the id of the secondary or invitation."""
         self.whole = True
         """Whether the state is of one moment, as it always is but on a secondary while a copy is under way."""
+        self.unsettled: tuple[KeyRange, ...] | None = ()
+        """The key ranges that cannot be served because of a copy; None for all."""
 
     def start(self) -> None:
         """Follow it from now on. When consensus has started. Raises Corruption."""
@@ -81,8 +84,10 @@ class Standings:
             self._look()
 
     def _look(self) -> None:
-        bookmark = self._raft.state.get(BOOKMARK_KEY) if self.secondary else None
-        self.whole = bookmark is None or decode(bookmark.value, Bookmark).whole
+        record = self._raft.state.get(BOOKMARK_KEY) if self.secondary else None
+        bookmark = None if record is None else decode(record.value, Bookmark)
+        self.whole = bookmark is None or bookmark.whole
+        self.unsettled = () if bookmark is None or bookmark.whole else bookmark.unsettled
 
 
 def _active_filters(standing: Standing) -> dict[str, Filter]:

@@ -54,7 +54,9 @@ async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Call
     if bookmark is None or not bookmark.usable or not (held := bookmark.held(state.restored_at)).behind:
         return False
     if not bookmark.copying:  # the feed must not continue on a partly restored state
-        await commit(Batch(puts=(Put(BOOKMARK_KEY, encode(msgspec.structs.replace(bookmark, copying=True))),)))
+        await commit(
+            Batch(puts=(Put(BOOKMARK_KEY, encode(msgspec.structs.replace(bookmark, copying=True, unsettled=None))),))
+        )
     while True:
         changes, saved = restoring_changes(state)
         if not saved:

@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.cluster.raft.entries import Count
 from holdfast.cluster.replication.ranges import Range, Stored
-from holdfast.cluster.replication.records import Canary, Epoch, Invitation, Mode, Secondary, Site, Standing
+from holdfast.cluster.replication.records import Canary, Epoch, Invitation, KeyRange, Mode, Secondary, Site, Standing
 from holdfast.storage.batch import Batch, Change
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
@@ -45,7 +45,7 @@ class SecondaryRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Pull(SecondaryRequest, frozen=True):
-    """What follows this place? wait_ms: how long to wait for it."""
+    """What follows this place? wait_ms: how long to wait for it. extent: the one that the secondary has; see Pulled."""
 
     secondary: str
     epoch: str
@@ -53,6 +53,14 @@ class Pull(SecondaryRequest, frozen=True):
     digest: bytes
     bytes_max: Count
     wait_ms: Count
+    extent: bytes | None = None
+
+
+class FilterChange(msgspec.Struct, frozen=True):
+    """How a secondary applies a new filter. added: the key prefixes to copy. excluded: the ranges to delete."""
+
+    added: tuple[bytes, ...]
+    excluded: tuple[KeyRange, ...]
 
 
 class Pulled(msgspec.Struct, frozen=True):
@@ -60,7 +68,8 @@ class Pulled(msgspec.Struct, frozen=True):
     unknown: the place is not on this log, or too far behind: copy. leads: whether this node leads its cluster.
     total: what all replicated records amount to at `at`; empty where that is not known.
     extent: stands for what the secondary gets; another one than before: compare.
-    sent_ms: by the wall clock of the primary."""
+    sent_ms: by the wall clock of the primary.
+    filter_change: leads from the secondary's extent to `extent`; None if it has to compare everything."""
 
     at: Place
     head: Count
@@ -70,6 +79,7 @@ class Pulled(msgspec.Struct, frozen=True):
     total: bytes = b""
     extent: bytes = b""
     sent_ms: int = 0
+    filter_change: FilterChange | None = None
 
 
 class Compare(SecondaryRequest, frozen=True):

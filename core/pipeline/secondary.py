@@ -49,8 +49,9 @@ class Primary(Protocol):
         """Whether every node of this cluster completes a half-committed write when it is retried."""
         ...
 
-    async def catch_up(self, *, timeout_s: float) -> None:
-        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable."""
+    async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
+        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable, and
+        FailedPrecondition if the paths filter excludes the mount with this physical prefix."""
         ...
 
 
@@ -68,7 +69,8 @@ class SecondaryWrites:
     async def confirm_result(self, call: Call, txn: Transaction, admitted: Admitted, response: Response) -> None:
         """Catch up with the primary before acknowledging a write that found nothing to change."""
         if _needs_confirmation(call, admitted) and _acknowledges(admitted, response) and not writes_shared(txn):
-            await self._catch_up(call)
+            route = admitted.route
+            await self._catch_up(call, b"" if route.mount is None else txn.physical(route.view_prefix))
 
     async def confirm_rejection(self, call: Call, admitted: Admitted, error: HoldfastError) -> None:
         """Catch up with the primary before rejecting a write. Without the primary the rejection is returned as it is,
@@ -80,10 +82,10 @@ class SecondaryWrites:
         if self.primary.reachable or isinstance(error, NotFound):
             await self._catch_up(call)
 
-    async def _catch_up(self, call: Call) -> None:
+    async def _catch_up(self, call: Call, mount: bytes = b"") -> None:
         if self.primary is not None:
             await call.trail.decision()
-            await self.primary.catch_up(timeout_s=call.deadline.remaining_s())
+            await self.primary.catch_up(timeout_s=call.deadline.remaining_s(), mount=mount)
             call.caught_up = True
             raise Reevaluate
 

@@ -110,10 +110,10 @@ def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:
 def replace_filter(old: Filter, wanted: Filter, layout: Layout) -> Filter:
     """Return `wanted` with its rules, to be stored in place of `old`."""
     if not wanted.active:
-        return Filter()
+        return _with_change(Filter(), old, layout) if old.active else old
     if (wanted.allow, {*wanted.named}, {*wanted.paths}) == (old.allow, {*old.named}, {*old.paths}):
         return update_filter(old, layout)
-    return _with_new_version(_with_rules(wanted, layout), old)
+    return _with_new_version(_with_rules(wanted, layout), old, layout)
 
 
 def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (), prune: bool = False) -> Filter:
@@ -124,7 +124,7 @@ def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (),
     the deletions of their records."""
     if not old.allow and not old.paths:  # stored by 0.2.0, which did not store paths
         paths = tuple(layout.paths_of(old.named))
-        return _with_new_version(_with_rules(replace(old, paths=paths), layout), old) if paths else old
+        return _with_new_version(_with_rules(replace(old, paths=paths), layout), old, layout) if paths else old
     new = old
     if not old.allow:
         named = set(old.named)
@@ -141,7 +141,7 @@ def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (),
     new = replace(new, without=add_removed(new.without, old.without), within=add_removed(new.within, old.within))
     before, after = _extent(old), _extent(new)
     if any(before.has(one.prefix) != after.has(one.prefix) and one.prefix not in empty for one in layout.targets):
-        return _with_new_version(new, old)
+        return _with_new_version(new, old, layout)
     return replace(new, version=before.name)
 
 
@@ -158,9 +158,19 @@ def _with_rules(chosen: Filter, layout: Layout) -> Filter:
     return replace(chosen, without=tuple(sorted(without)), within=tuple(sorted(within)))
 
 
-def _with_new_version(new: Filter, old: Filter) -> Filter:
+def _with_new_version(new: Filter, old: Filter, layout: Layout) -> Filter:
     material = msgspec.msgpack.encode((_extent(old).name, new.without, new.within))
-    return replace(new, version=hashlib.blake2b(material, digest_size=8).digest())
+    return _with_change(replace(new, version=hashlib.blake2b(material, digest_size=8).digest()), old, layout)
+
+
+def _with_change(new: Filter, old: Filter, layout: Layout) -> Filter:
+    """Return `new` with what a secondary that has applied `old` must copy."""
+    before, after = _extent(old), _extent(new)
+    added: list[bytes] = []
+    for prefix in sorted(one.prefix for one in layout.targets if after.has(one.prefix) and not before.has(one.prefix)):
+        if not added or not prefix.startswith(added[-1]):  # a namespace includes its mounts
+            added.append(prefix)
+    return replace(new, base=before.name, added=tuple(added))
 
 
 def _extent(chosen: Filter) -> Extent:

@@ -130,7 +130,7 @@ class PathFilters:
     async def _for_feature_level(self, chosen: Filter) -> Filter:
         """Drop the version while a node may run 0.2.0: all nodes must give the extent the same name."""
         level = await Transaction(self._consensus, self._barrier()).feature_level()
-        return chosen if level >= FeatureLevel.V0_3 else replace(chosen, version=b"")
+        return chosen if level >= FeatureLevel.V0_3 else replace(chosen, version=b"", base=None, added=())
 
     async def _layout(self) -> Layout:
         return await load_layout(Transaction(self._consensus, self._barrier()))

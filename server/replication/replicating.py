@@ -150,11 +150,12 @@ class Replicating(Replication):
         """This cluster is another thing to others than before."""
         standings, proposing = self.standings, self._proposing
         proposing.check = None if standings.current is None else self.check
+        proposing.check_read = self.check_read if standings.secondary else None
         self._core.check_retry = None if standings.current is None else self.check_retry
         if standings.closed:
             self._core.stop_serving(self.refuse, self.check_whole)
         elif standings.secondary:
-            self._core.stop_serving(self.check_whole, self.check_whole)
+            self._core.stop_serving(self.check_serving, self.check_whole)
         else:
             self._core.stop_serving(None, None)
         connect_core(self, proposing, self._core)

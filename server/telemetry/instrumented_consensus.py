@@ -28,6 +28,8 @@ class MeasuredConsensus(Consensus):
         self._runtime = runtime
         self.check: Callable[[Batch], None] | None = None
         """Called with each batch that this node proposes; raises what keeps it from that."""
+        self.check_read: Callable[[bytes], None] | None = None
+        """Called with each key or prefix that is read; raises if it cannot be served."""
         self.propose_elsewhere: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
         """In place of the consensus module's, where another cluster has a part in it; None where not."""
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
@@ -80,12 +82,19 @@ class MeasuredConsensus(Consensus):
         return index
 
     def get(self, key: bytes) -> Coroutine[Any, Any, Record | None]:
+        if self.check_read is not None:
+            self.check_read(key)
         return self._inner.get(key)  # not awaited here: this is called for every record that is read
 
     def values(self, keys: Sequence[bytes]) -> Coroutine[Any, Any, list[bytes | None]]:
+        if self.check_read is not None:
+            for key in keys:
+                self.check_read(key)
         return self._inner.values(keys)
 
     async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
+        if self.check_read is not None:
+            self.check_read(prefix)
         return await self._inner.children(prefix, after, limit)
 
     async def scan(self, after: bytes, limit: int) -> list[tuple[bytes, Record]]:

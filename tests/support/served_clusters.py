@@ -26,6 +26,8 @@ class ServedCluster(CoreNode):
         consensus: Any = MeasuredConsensus(cluster.raft, Metrics(version="test"), cluster.runtime("a"))
         consensus.node_id, consensus.propose_elsewhere = "a", self._propose
         super().__init__(consensus, engines=engines)
+        consensus.check, consensus.check_read = self.replication.check, self.replication.check_read
+        self.core.stop_serving(self.replication.check_serving, self.replication.check_whole)
         self.filters = PathFilters(self.replication, consensus, self.open_barrier)
         self.replication.amend_filters = self.filters.amend
 

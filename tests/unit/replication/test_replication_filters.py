@@ -10,10 +10,11 @@ import structlog
 from support.core_node import settled
 from support.keyed_clusters import KeyedCluster, keyed_clusters
 from support.served_clusters import ServedCluster
+from support.two_clusters import until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Filter, Mode
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from holdfast.server.replication.filter_rules import load_layout
 from holdfast.storage.keys import successor
 from holdfast.storage.transaction import Transaction
@@ -59,7 +60,7 @@ async def sites(*others: str) -> AsyncIterator[Sites]:
 
 
 def count_copies(logged: Sequence[Any]) -> int:
-    return sum(entry["event"] == "replication_copies" for entry in logged)
+    return sum(entry["event"] in ("replication_copies", "replication_filter_changed") for entry in logged)
 
 
 @virtual
@@ -146,6 +147,64 @@ async def test_creating_and_removing_mounts_and_namespaces_starts_no_copy() -> N
         assert not count_copies(logged)
 
 
+async def read_outcome(served: ServedCluster, path: str) -> str:
+    try:
+        await served.ask("read", path)
+    except (NotFound, Unavailable) as error:
+        return type(error).__name__
+    return "found"
+
+
+@virtual
+async def test_a_change_of_the_filter_interrupts_only_the_mounts_that_it_adds_or_removes() -> None:
+    async with sites() as both:
+        london, rome = both.london, both.rome
+        outcomes: dict[str, set[str]] = {"kv": set(), "x-kv": set(), "a/b/kv": set()}
+
+        async def read_all_the_time() -> None:
+            while True:
+                for mount, seen in outcomes.items():
+                    seen.add(await read_outcome(rome, f"{mount}/data/x"))
+                await asyncio.sleep(0.002)
+
+        reading = asyncio.ensure_future(read_all_the_time())
+        for paths, missing in [(["kv"], {"kv/"}), (["a"], {"a/kv/", "a/x-kv/", "a/b/kv/"}), ([], set())]:
+            await london.filters.set("rome", paths)
+            await london.ask("update", "x-kv/data/x", {"data": {"a": 2}})
+            await london.ask("update", "kv/data/x", {"data": {"a": 2}})
+            assert await both.received() == set(MOUNTS) - missing
+        assert not reading.done()
+        reading.cancel()
+        interrupted = {"found", "Unavailable", "NotFound"}
+        assert outcomes == {"x-kv": {"found"}, "kv": interrupted, "a/b/kv": interrupted}
+        shared = [list(one.cluster.raft.state.stored_after(b"s")) for one in (london, rome)]
+        assert shared[0] == shared[1]
+
+
+@virtual
+async def test_a_change_of_the_filter_is_rolled_back_if_the_primary_is_lost_meanwhile() -> None:
+    async with sites() as both:
+        london, rome = both.london, both.rome
+        await both.set_filter("kv", "c")
+        before = list(rome.cluster.raft.state.stored_after(b"s"))
+
+        def disconnect_during_the_copy(*_applied: object) -> None:
+            if not rome.replication.standings.whole:
+                rome.cluster.disconnect(london.cluster)
+
+        unsubscribe = rome.cluster.raft.subscribe(disconnect_during_the_copy)
+        await london.filters.set("rome", ["a"])
+        await until(lambda: not rome.replication.standings.whole, "rome applies the change")
+        unsubscribe()
+        assert [await read_outcome(rome, f"{mount}/data/x") for mount in ("x-kv", "kv")] == ["found", "Unavailable"]
+        with pytest.raises(Unavailable, match="being sent a copy"):
+            await rome.ask("update", "x-kv/data/y", {"data": {"a": 1}})
+        await until(lambda: rome.replication.standings.whole, "rome rolls back")
+        assert list(rome.cluster.raft.state.stored_after(b"s")) == before
+        rome.cluster.reconnect(london.cluster)
+        assert await both.received() == {"kv/", "x-kv/", "c/kv/"}
+
+
 @virtual
 async def test_the_primary_rejects_changes_to_what_the_filter_excludes() -> None:
     async with sites() as both:
@@ -166,6 +225,10 @@ async def test_the_primary_rejects_changes_to_what_the_filter_excludes() -> None
         ]:
             with pytest.raises(FailedPrecondition, match="paths filter"):
                 await rome.ask(operation, path, data)
+        rome.core.secondary.primary = rome.replication.shared_writes
+        with pytest.raises(FailedPrecondition, match="paths filter"):
+            await rome.ask("delete", "kv/metadata/x")  # changes nothing in rome's copy
+        await rome.ask("delete", "x-kv/metadata/missing")
         assert await both.prefixes() == before
         await rome.ask("delete", "sys/mounts/x-kv")
         await rome.ask("update", "sys/namespaces/d")
