@@ -111,6 +111,7 @@ class Core:
 
     barrier: returns the open barrier; raises Uninitialized or Sealed.
     system: additional system mounts.
+    check_side_effects: raises Unavailable while this cluster must not change external systems.
     check_room: raises NoSpace when secrets engines must not store more data.
     waited_s: returns how long a request may have waited unread (`SuspensionDetector`).
     longest_ttl_s: the system's maximum TTL.
@@ -134,6 +135,7 @@ class Core:
         rate_limiter: RateLimiter | None = None,
         network: NetworkGuard | None = None,
         check_room: Callable[[], None] = lambda: None,
+        check_side_effects: Callable[[], None] = lambda: None,
         waited_s: Callable[[], float] = lambda: 0.0,
         longest_ttl_s: int = LONGEST_TTL_S,
     ) -> None:
@@ -146,7 +148,8 @@ class Core:
         documents = Introspection(policies, lambda table, scope: router.mounted(table, scope))
         mounts = [*system_mounts(engines, methods, batch), *policy_mounts(policies, batch), *password_mounts()]
         network = network or NetworkGuard(runtime=runtime)
-        mounts += [*lockout_mounts(), *network_mounts(network, node_id), *namespace_mounts(), *lease_mounts(engines)]
+        mounts += [*lockout_mounts(), *network_mounts(network, node_id), *namespace_mounts()]
+        mounts += lease_mounts(engines, check_side_effects)
         mounts += [
             *quota_mounts(lease_quotas),
             *wrapping_mounts(),
@@ -183,7 +186,7 @@ class Core:
             lambda: consensus.overdue(),
             self._gate,
         )
-        acting = Acting(self._committer, runtime)
+        acting = Acting(self._committer, runtime, check_side_effects)
         self._writes = Writes(
             self._admission,
             self._committer,

@@ -276,6 +276,7 @@ class Parts:
             rate_limiter=rate_limiter(self._metrics, runtime),
             lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
             check_room=self._disk.check,
+            check_side_effects=self._replication.fence.check_side_effects,
             waited_s=self._suspension.waited_s,
             longest_ttl_s=longest_ttl_s(config),
             network=network_guard(self._metrics, self._auditing.event, runtime),

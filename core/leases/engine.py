@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -61,9 +61,9 @@ _TYPE: Mapping[str, Field] = {
 }
 
 
-def lease_mounts(engines: Mapping[str, Engine]) -> Sequence[SystemMount]:
+def lease_mounts(engines: Mapping[str, Engine], check_side_effects: Callable[[], None]) -> Sequence[SystemMount]:
     """Return the system mounts for leases. engines: the secrets engines, by type."""
-    leases = LeasesEngine(engines)
+    leases = LeasesEngine(engines, check_side_effects)
     return [
         SystemMount("sys/leases/", leases, lambda _: LEASES_PREFIX),
         _legacy_mount("renew", leases.renewing),
@@ -91,7 +91,8 @@ class LeasesEngine:
     type = "leases"
     help = "Look up, renew and revoke the leases of dynamic secrets."
 
-    def __init__(self, engines: Mapping[str, Engine]) -> None:
+    def __init__(self, engines: Mapping[str, Engine], check_side_effects: Callable[[], None]) -> None:
+        self._check_side_effects = check_side_effects
         self._engines = engines
         terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
         self.renewing = OperationSpec(self._renew, "Renew a lease.", terms, in_turn=False)
@@ -147,7 +148,9 @@ class LeasesEngine:
             raise FailedPrecondition("the lease has reached its maximum TTL: request a new secret")
         increment_s = ctx.data["increment"] or 0
         try:
-            terms = await Calling(self._engines, ctx.random_bytes).renew(txn, entry, ctx.now, increment_s)
+            terms = await Calling(self._engines, ctx.random_bytes, self._check_side_effects).renew(
+                txn, entry, ctx.now, increment_s
+            )
         except EngineFailed as failure:
             raise FailedPrecondition(
                 f"the engine failed to renew the lease ({failure}): check its external system"
@@ -207,7 +210,7 @@ class LeasesEngine:
         )
 
     async def _revoke_now(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> None:
-        caller, view = Calling(self._engines, ctx.random_bytes), txn.view(LEASES_PREFIX)
+        caller, view = Calling(self._engines, ctx.random_bytes, self._check_side_effects), txn.view(LEASES_PREFIX)
         for lease_id in ids:
             entry = await store.load(view, lease_id)
             if entry is None:

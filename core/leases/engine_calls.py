@@ -29,7 +29,7 @@ class Calling:
         self,
         engines: Mapping[str, Engine],
         random_bytes: Callable[[int], bytes],
-        check_side_effects: Callable[[], None] = lambda: None,
+        check_side_effects: Callable[[], None],
     ) -> None:
         self._check_side_effects = check_side_effects
         self._engines = engines

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
@@ -44,9 +44,13 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class Acting:
-    """Runs side effects, and confirms or revokes their leases."""
+    """Runs side effects, and confirms or revokes their leases.
 
-    def __init__(self, committer: Committer, runtime: Runtime) -> None:
+    check_side_effects: raises Unavailable while this cluster must not change external systems.
+    """
+
+    def __init__(self, committer: Committer, runtime: Runtime, check_side_effects: Callable[[], None]) -> None:
+        self._check_side_effects = check_side_effects
         self._committer = committer
         self._runtime = runtime
         self._log = QuietLog(structlog.get_logger(__name__), clock=runtime.monotonic, interval_s=LOG_EVERY_S)
@@ -54,14 +58,15 @@ class Acting:
         self._in_progress: dict[tuple[bytes, int], asyncio.Task[Response]] = {}
 
     def intended(self, act: Act, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
-        """Return the intent for a side effect and its lease. Raises FailedPrecondition for a system mount, and
-        Overloaded.
+        """Return the intent for a side effect and its lease. Raises FailedPrecondition for a system mount,
+        Overloaded and Unavailable.
         """
         mount = admitted.route.mount
         if mount is None:
             raise FailedPrecondition("only mounted engines can have external side effects")
         if self._running[mount.uuid] >= ACTS_MAX_MOUNT or self._running.total() >= ACTS_MAX:
             raise Overloaded("too many requests are waiting for this mount's external system: retry shortly")
+        self._check_side_effects()
         until = Deadline(ACT_S)
         if lease is None:
             return Intent(act, admitted, "", ActContext(until))

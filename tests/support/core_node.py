@@ -69,6 +69,7 @@ class CoreNode:
         network: NetworkGuard | None = None,
         longest_ttl_s: int = LONGEST_TTL_S,
         check_room: Callable[[], None] = lambda: None,
+        check_side_effects: Callable[[], None] = lambda: None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
         self.barrier = Barrier(keyring or Keyring.generate(secrets.token_bytes), secrets.token_bytes)
@@ -103,6 +104,7 @@ class CoreNode:
             network=network,
             longest_ttl_s=longest_ttl_s,
             check_room=check_room,
+            check_side_effects=check_side_effects,
             waited_s=lambda: self.waited_s,
         )
 

@@ -88,7 +88,7 @@ async def test_a_fenced_primary_neither_creates_nor_revokes_credentials() -> Non
         await paris.follow(london)
         await set_fence(london, paris)
         await served.ask("update", "db/config/app")
-        first, _second = [await served.core.handle(served.request("read", "db/creds/app")) for _ in range(2)]
+        first, second = [await served.core.handle(served.request("read", "db/creds/app")) for _ in range(2)]
         await served.ask("update", "sys/leases/revoke", {"lease_id": first.lease_id, "sync": False})
         leases = ExpirationManager(
             served.consensus,
@@ -109,6 +109,12 @@ async def test_a_fenced_primary_neither_creates_nor_revokes_credentials() -> Non
         await asyncio.sleep(6)
         await write(london)  # writes go on for a while, but an external operation might outlast them
         await revoke_what_is_due()
+        for operation, path, data in [
+            ("read", "db/creds/app", {}),
+            ("update", "sys/leases/revoke", {"lease_id": second.lease_id, "sync": True}),
+        ]:
+            with pytest.raises(Unavailable, match="may be promoted"):
+                await served.ask(operation, path, data)
         assert len(outside.accounts) == 2
         london.reconnect(paris)
         await asyncio.sleep(5)
