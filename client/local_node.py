@@ -77,9 +77,13 @@ def _run_daemon(*commands: Sequence[str]) -> None:
 def _spawn(command: list[str], log: int, environment: dict[str, str]) -> subprocess.Popen[bytes]:
     """Start a node's process, with its output redirected to the file descriptor `log`."""
     return subprocess.Popen(  # noqa: S603
-        command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=log,
+        stderr=log,
+        env=environment,
         start_new_session=True,  # only the parent should receive Ctrl-C
-    )  # fmt: skip
+    )
 
 
 @dataclass

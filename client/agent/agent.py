@@ -65,9 +65,14 @@ class Agent:
     """
 
     def __init__(
-        self, settings: AgentSettings, config: ClientConfig, environment: Mapping[str, str], *,
-        clock: Callable[[], float] = elapsed_s, wall_clock: Callable[[], float] = _unix_s,
-    ) -> None:  # fmt: skip
+        self,
+        settings: AgentSettings,
+        config: ClientConfig,
+        environment: Mapping[str, str],
+        *,
+        clock: Callable[[], float] = elapsed_s,
+        wall_clock: Callable[[], float] = _unix_s,
+    ) -> None:
         self._settings = settings
         self._environment = environment
         self._clock = clock
@@ -86,9 +91,13 @@ class Agent:
         self._config = dataclasses.replace(config, wrap_ttl_s=0, token="" if self._login else config.token)
         self._client = Client(self._config)
         self._secrets = Secrets(
-            self._client, clock=clock, wall_clock=wall_clock, news=self._wakeup.set, interval_s=settings.interval_s,
+            self._client,
+            clock=clock,
+            wall_clock=wall_clock,
+            news=self._wakeup.set,
+            interval_s=settings.interval_s,
             renew_at=settings.renew_at,
-        )  # fmt: skip
+        )
         self._templates = [(spec, self._parse_template(spec)) for spec in settings.templates]
         self._child = None if settings.program is None else Child(settings.program, environment, self._wakeup.set)
         self._token_due_s = 0.0
@@ -162,9 +171,12 @@ class Agent:
         from holdfast.client.agent.proxy.proxy import Proxy
 
         self._proxy = Proxy(
-            self._settings.proxy, self._config, own=lambda: self._client.token, ended=self._on_token_invalid,
+            self._settings.proxy,
+            self._config,
+            own=lambda: self._client.token,
+            ended=self._on_token_invalid,
             quits=lambda: os.kill(os.getpid(), signal.SIGTERM),
-        )  # fmt: skip
+        )
 
     def _count(self, name: str) -> None:
         if self._proxy is not None:
@@ -397,9 +409,14 @@ class Agent:
     def _write_file(self, spec: Rendered, text: str) -> bool:
         path = Path(spec.destination)
         changed = files.write(
-            path, text, mode=spec.mode, user=spec.user, group=spec.group, backup=spec.backup,
+            path,
+            text,
+            mode=spec.mode,
+            user=spec.user,
+            group=spec.group,
+            backup=spec.backup,
             makes_folders=spec.makes_folders,
-        )  # fmt: skip
+        )
         if spec.mode is None and spec.destination not in self._public and files.is_public(path):
             self._public.add(spec.destination)
             log.warning('%s is world-readable: set perms in its template, such as "0600"', path)

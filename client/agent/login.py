@@ -63,9 +63,10 @@ class Login:
                 client.token = checked_token(data["token"])
                 token_data = client.logical.read("auth/token/lookup-self").data or {}
                 return {
-                    "client_token": data["token"], "lease_duration": token_data.get("ttl", 0),
+                    "client_token": data["token"],
+                    "lease_duration": token_data.get("ttl", 0),
                     "renewable": token_data.get("renewable", False),
-                }  # fmt: skip
+                }
             response = client.logical.write(f"auth/{self.method.mount}/{path}", data)
             return _token_of(response)
 
@@ -161,8 +162,10 @@ def _aws(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: A
     if config.get("type", "iam") != "iam":
         raise LocalError('auto_auth.method: aws takes the type "iam" only.', field="config")
     names = {
-        "access_key": "aws_access_key_id", "secret_key": "aws_secret_access_key", "session_token": "aws_security_token",
-    }  # fmt: skip
+        "access_key": "aws_access_key_id",
+        "secret_key": "aws_secret_access_key",
+        "session_token": "aws_security_token",
+    }
     return "login", signed_request({names.get(name, name): str(value) for name, value in config.items()})
 
 

@@ -113,9 +113,10 @@ class Child:
         try:
             with ignoring(self.ignored):
                 self._process = process = subprocess.Popen(  # noqa: S603  (the configuration says what to run)
-                    list(self._program.command), env={**self._environment, **variables},
+                    list(self._program.command),
+                    env={**self._environment, **variables},
                     process_group=0 if self._program.grouped else None,
-                )  # fmt: skip
+                )
         except (OSError, ValueError):
             raise LocalError(f"cannot run {self._program.command[0]}.", field="exec") from None
         threading.Thread(target=self._wait, args=(process,), daemon=True).start()

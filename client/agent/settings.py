@@ -165,9 +165,16 @@ def read(source: str) -> AgentSettings:
     proxy = proxying(top)
     top.ends("disable_idle_connections", "disable_keep_alives")
     settings = AgentSettings(
-        client=client, method=method, sinks=sinks, templates=templates, program=program, proxy=proxy,
-        **top_values, **more, **retries,
-    )  # fmt: skip
+        client=client,
+        method=method,
+        sinks=sinks,
+        templates=templates,
+        program=program,
+        proxy=proxy,
+        **top_values,
+        **more,
+        **retries,
+    )
     if method is None and sinks:
         blocks.refuse(None, "auto_auth.sink needs an auto_auth.method")
     if method is None and proxy.lends is not Lends.NEVER:

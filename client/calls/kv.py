@@ -117,9 +117,7 @@ def destroy(mount: str, path: str, versions: Sequence[int]) -> Call[None]:
 def read_metadata(mount: str, path: str, *, stale: bool) -> Call[KvMetadata]:
     """Build the call that reads a secret's metadata."""
     request = pb.ReadMetadataRequest(**_location(mount, path))
-    return Call(
-        _SERVICE + "ReadMetadata", request, pb.ReadMetadataResponse, _metadata, Effect.READ, stale=stale
-    )  # fmt: skip
+    return Call(_SERVICE + "ReadMetadata", request, pb.ReadMetadataResponse, _metadata, Effect.READ, stale=stale)
 
 
 def write_metadata(

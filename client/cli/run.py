@@ -46,9 +46,15 @@ AGAIN_S, REFUSED_S = 5.0, 60.0
 SIGNALS = ("SIGHUP", "SIGUSR1", "SIGUSR2")
 
 FORWARDED_SIGNALS = (
-    signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH,
+    signal.SIGHUP,
+    signal.SIGINT,
+    signal.SIGQUIT,
+    signal.SIGTERM,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+    signal.SIGWINCH,
     signal.SIGTSTP,
-)  # fmt: skip
+)
 """The signals that are forwarded to the program.
 
 Some web servers stop on SIGWINCH. On SIGTSTP a program may restore its terminal before it stops, so this process must
@@ -71,9 +77,13 @@ class Wanted(NamedTuple):
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.option(
-    "--secret", "whole", multiple=True, metavar="PATH", help="Export all fields of this secret, with upper-case names.",
+    "--secret",
+    "whole",
+    multiple=True,
+    metavar="PATH",
+    help="Export all fields of this secret, with upper-case names.",
     shell_complete=completers.kv_paths,
-)  # fmt: skip
+)
 @click.option(
     "--env",
     "single",
@@ -82,9 +92,12 @@ class Wanted(NamedTuple):
     help="Export one field of a secret as the variable NAME.",
 )
 @click.option(
-    "--on-change", type=click.Choice(["ignore", "restart", *SIGNALS]), default="ignore", show_default=True,
+    "--on-change",
+    type=click.Choice(["ignore", "restart", *SIGNALS]),
+    default="ignore",
+    show_default=True,
     help="What to do when a secret changes: nothing, restart, or send a signal.",
-)  # fmt: skip
+)
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...", type=click.Path())
 @pass_app
 def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: str, command: tuple[str, ...]) -> int:
@@ -112,9 +125,13 @@ def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: st
         places = {path: locate(app, client, "", path) for path in dict.fromkeys(binding.path for binding in bindings)}
         news = threading.Event()
         secrets = Secrets(
-            client, clock=elapsed_s, wall_clock=lambda: datetime.now(UTC).timestamp(), news=news.set,
-            interval_s=INTERVAL_S, renew_at=RENEW_AT,
-        )  # fmt: skip
+            client,
+            clock=elapsed_s,
+            wall_clock=lambda: datetime.now(UTC).timestamp(),
+            news=news.set,
+            interval_s=INTERVAL_S,
+            renew_at=RENEW_AT,
+        )
         read = partial(_read, secrets, places, bindings)
         variables = read()
         if on_change == "ignore" and not secrets.leased:
@@ -218,9 +235,14 @@ class _Supervisor:
     """
 
     def __init__(
-        self, app: App, secrets: Secrets, read: Callable[[], dict[str, str]], news: threading.Event,
-        command: Sequence[str], on_change: str,
-    ) -> None:  # fmt: skip
+        self,
+        app: App,
+        secrets: Secrets,
+        read: Callable[[], dict[str, str]],
+        news: threading.Event,
+        command: Sequence[str],
+        on_change: str,
+    ) -> None:
         self._app = app
         self._secrets = secrets
         self._read = read

@@ -102,7 +102,7 @@ def test_kv_on_a_mount_without_versions(running: Running, typed: Typed) -> None:
     assert "a/b" in typed("holdfast kv list -recursive team/plain").out
     for line in ("metadata get", "undelete -versions=1", "get -version=1", "delete -versions=1"):
         assert "enable-versioning team/plain" in typed(f"holdfast kv {line} team/plain/a/b", code=1).err
-    assert "versions" in typed("holdfast kv put -cas=1 team/plain/a/b x=2", code=1).err
+    assert "needs versioning" in typed("holdfast kv put -cas=1 team/plain/a/b x=2", code=1).err
     typed("holdfast kv delete team/plain/a/b")
     typed("holdfast kv get team/plain/a/b", code=2)
     typed("holdfast kv put team/plain/c x=1")

@@ -8,8 +8,14 @@ from collections import Counter
 from datetime import datetime
 
 _NAMES = (
-    "auth.failure", "auth.success", "cache.hit", "cache.miss", "proxy.client_error", "proxy.error", "proxy.success",
-)  # fmt: skip
+    "auth.failure",
+    "auth.success",
+    "cache.hit",
+    "cache.miss",
+    "proxy.client_error",
+    "proxy.error",
+    "proxy.success",
+)
 
 
 class Metrics:

@@ -86,9 +86,12 @@ class Nodes:
     """Connections to all nodes. The constructor raises LocalError if a TLS file cannot be used."""
 
     def __init__(
-        self, config: ClientConfig, *, clock: Callable[[], float] = elapsed_s,
+        self,
+        config: ClientConfig,
+        *,
+        clock: Callable[[], float] = elapsed_s,
         sleep: Callable[[float], object] = time.sleep,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._targets = config.targets
         self._name = config.tls_server_name
         self._patience_s = min(config.timeout_s, REQUEST_AGE_S_MAX)

@@ -34,9 +34,14 @@ class Proxy:
     """
 
     def __init__(
-        self, settings: Proxying, config: ClientConfig, *, own: Callable[[], str], ended: Callable[[], None],
+        self,
+        settings: Proxying,
+        config: ClientConfig,
+        *,
+        own: Callable[[], str],
+        ended: Callable[[], None],
         quits: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._settings = settings
         self._agents = own
         self._own = own if settings.lends is not Lends.NEVER else str

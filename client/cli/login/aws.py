@@ -9,8 +9,13 @@ from collections.abc import Mapping
 from holdfast.client.local_errors import LocalError
 
 KNOWN = (
-    "role", "header_value", "region", "aws_access_key_id", "aws_secret_access_key", "aws_security_token",
-)  # fmt: skip
+    "role",
+    "header_value",
+    "region",
+    "aws_access_key_id",
+    "aws_secret_access_key",
+    "aws_security_token",
+)
 REGION = "us-east-1"
 
 _BODY = "Action=GetCallerIdentity&Version=2011-06-15"

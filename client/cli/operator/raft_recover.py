@@ -72,9 +72,10 @@ def plan(app: App, data_dirs: tuple[str, ...], reports: tuple[str, ...]) -> None
 @click.option("--cluster-address", default="", metavar="ADDRESS", help="The node's new cluster address, if it moved.")
 @click.option("--api-address", default="", metavar="ADDRESS", help="The node's new API address, if it moved.")
 @click.option(
-    "--give-up-restore", is_flag=True,
+    "--give-up-restore",
+    is_flag=True,
     help="Abandon a pending restore whose snapshot file is lost, and every write after it.",
-)  # fmt: skip
+)
 @pass_app
 def apply(
     app: App,
