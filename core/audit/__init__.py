@@ -1,4 +1,4 @@
-"""Audit: what was asked of the node and what came of it, recorded before it takes effect and before it is answered."""
+"""The audit log: a request is recorded before it takes effect, and its response before it is sent."""
 
 from holdfast.core.audit.broker import AuditBroker, AuditDevice, AuditSource
 from holdfast.core.audit.entries import AuditEntry

@@ -1,8 +1,8 @@
-"""The audit broker: every entry is with a device before anything follows from it.
+"""The audit broker: delivers each entry to all devices, and waits until one of them has stored it.
 
-A request is recorded twice: when it is decided whether it may be done, before anything is changed; and when its outcome
-is known, before it is answered. When devices are set up and none of them takes an entry in time, the request fails
-(fail closed). One device that is slow or dead delays nobody while another one answers.
+A request is recorded twice: when it is authorized, before anything changes, and when its outcome is known, before the
+response is sent. If devices are enabled and none stores an entry in time, the request fails (fail closed). A slow or
+dead device causes no delay while another one works.
 """
 
 from __future__ import annotations
@@ -17,44 +17,47 @@ from holdfast.proto.errors import AuditFailed, HoldfastError
 from holdfast.storage.transaction import Transaction
 
 DEVICE_DEADLINE_S = 2.0
-"""How long a device may take over one entry, in seconds."""
+"""The time that a device has to store an entry, in seconds."""
 
 PENDING_PER_DEVICE_MAX = 16_384
-"""How many entries may be under way to one device; above it, the device counts as failed at once. So many belong to the
-requests that a node may handle at once."""
+"""The maximum number of entries in flight to one device; above it, the device fails immediately. This is two entries
+for each request that a node may have in flight.
+"""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 class AuditDevice(Protocol):
-    """Somewhere that entries are kept, each as `AuditEntry.encode` makes it. One that can keep several as cheaply as
-    one has a method `record_all` besides, which keeps all the entries that it is given, or none, or is None while it
-    cannot."""
+    """A destination for encoded audit entries.
+
+    A device that can batch also has a `record_all` method, which stores all given entries or none. It may be None while
+    batching is unavailable.
+    """
 
     @property
     def name(self) -> str:
-        """Names the device in metrics and logs."""
+        """The device's name in metrics and logs."""
         ...
 
     async def record(self, entry: bytes) -> None:
-        """Keep an entry durably, or raise. May be cancelled when its deadline passes."""
+        """Store an entry durably, or raise. May be cancelled at the deadline."""
         ...
 
 
 FailureListener = Callable[[str, str], None]
-"""Called for a device that did not take an entry: its name, and the class name of what went wrong."""
+"""Called when a device fails to store an entry, with the device's name and the error's class name."""
 
 
 class AuditSource(Protocol):
-    """Where a request finds the devices that are enabled as it is evaluated."""
+    """Provides the audit devices that are enabled when a request is evaluated."""
 
     async def current(self, txn: Transaction) -> AuditBroker:
-        """The broker over the devices that `txn` sees enabled."""
+        """Return the broker for the devices that are enabled in `txn`."""
         ...
 
 
 class _Waiting:
-    """Entries of one request, until a device has them all or every one has failed."""
+    """One request's entries, pending until a device has stored them all or every device has failed."""
 
     __slots__ = ("_devices", "entries", "taken")
 
@@ -64,54 +67,54 @@ class _Waiting:
         self._devices = devices
 
     def end(self, *, taken: bool) -> None:
-        """One device has taken them, or has not."""
+        """Record one device's result."""
         self._devices -= 1
         if (taken or not self._devices) and not self.taken.done():
             self.taken.set_result(taken)
 
 
 class _Lane:
-    """The way to one device. What one turn of the event loop brings is handed over together."""
+    """The delivery queue of one device. Entries from one event loop iteration are delivered together."""
 
     def __init__(self, device: AuditDevice, deadline_s: float, on_failure: FailureListener | None) -> None:
         self._device = device
         self._deadline_s = deadline_s
         self._on_failure = on_failure
         self._failing = False
-        self._turn: list[_Waiting] = []
-        self._under_way = 0
+        self._pending: list[_Waiting] = []
+        self._in_flight = 0
         self._tasks: set[asyncio.Task[None]] = set()
 
     def add(self, waiting: _Waiting) -> None:
-        if self._under_way >= PENDING_PER_DEVICE_MAX:
+        if self._in_flight >= PENDING_PER_DEVICE_MAX:
             self._failed("Overloaded")
             waiting.end(taken=False)
             return
-        self._under_way += len(waiting.entries)
-        if not self._turn:
-            asyncio.get_running_loop().call_soon(self._hand_over)
-        self._turn.append(waiting)
+        self._in_flight += len(waiting.entries)
+        if not self._pending:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._pending.append(waiting)
 
     async def drained(self) -> None:
-        """Wait for what is under way."""
-        self._hand_over()
+        """Wait for the deliveries in flight."""
+        self._flush()
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    def _hand_over(self) -> None:
-        turn, self._turn = self._turn, []
-        if not turn:
+    def _flush(self) -> None:
+        pending, self._pending = self._pending, []
+        if not pending:
             return
         record_all = getattr(self._device, "record_all", None)
-        for together in [turn] if record_all is not None else [[waiting] for waiting in turn]:
-            task = asyncio.create_task(self._deliver(together, record_all or self._one_by_one))
+        for batch in [pending] if record_all is not None else [[waiting] for waiting in pending]:
+            task = asyncio.create_task(self._deliver(batch, record_all or self._one_by_one))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
     async def _deliver(
-        self, together: Sequence[_Waiting], record_all: Callable[[Sequence[bytes]], Awaitable[None]]
+        self, batch: Sequence[_Waiting], record_all: Callable[[Sequence[bytes]], Awaitable[None]]
     ) -> None:
-        entries = [entry for waiting in together for entry in waiting.entries]
+        entries = [entry for waiting in batch for entry in waiting.entries]
         taken = False
         try:
             async with asyncio.timeout(self._deadline_s):
@@ -126,8 +129,8 @@ class _Lane:
                 self._failing = True
                 log.error("audit_device_fails", device=self._device.name, error=said(error))
         finally:
-            self._under_way -= len(entries)
-            for waiting in together:
+            self._in_flight -= len(entries)
+            for waiting in batch:
                 waiting.end(taken=taken)
 
     async def _one_by_one(self, entries: Sequence[bytes]) -> None:
@@ -140,7 +143,7 @@ class _Lane:
 
 
 def said(error: BaseException) -> str:
-    """What a log may have of a device's error."""
+    """Return a description of a device's error that is safe to log."""
     if isinstance(error, HoldfastError):
         return error.message
     if isinstance(error, OSError) and error.strerror:
@@ -149,8 +152,10 @@ def said(error: BaseException) -> str:
 
 
 class AuditBroker:
-    """Takes entries to every device. on_failure: for metrics and logs. on_outage: called when none
-    of them took an entry. Neither may block."""
+    """Delivers entries to all devices.
+
+    on_failure: called when a device fails. on_outage: called when all devices fail. Neither may block.
+    """
 
     def __init__(
         self,
@@ -161,44 +166,45 @@ class AuditBroker:
         on_outage: Callable[[], None] | None = None,
     ) -> None:
         if len({device.name for device in devices}) != len(devices):
-            raise ValueError("two audit devices have one name")
+            raise ValueError("two audit devices have the same name")
         self._lanes = tuple(_Lane(device, deadline_s, on_failure) for device in devices)
         self._on_outage = on_outage
 
     async def current(self, txn: Transaction) -> AuditBroker:  # noqa: ARG002  (AuditSource's form)
-        """This broker: its devices are fixed."""
+        """Return this broker, whose devices are fixed."""
         return self
 
     @property
     def active(self) -> bool:
-        """Whether there is any device."""
+        """Whether any device is enabled."""
         return bool(self._lanes)
 
     async def record(self, *entries: bytes) -> None:
-        """Return as soon as one device has the entries; the others go on within their own deadlines.
+        """Return as soon as one device has stored the entries; the others continue until their own deadlines.
 
-        Raises AuditFailed when no device took them all."""
+        Raises AuditFailed if no device stored them all.
+        """
         if self._lanes:
             await self.taken(self.begin(entries))
 
     async def taken(self, begun: Awaitable[bool]) -> None:
-        """Wait for entries that were begun. Raises as `record`."""
+        """Wait for a delivery started by `begin`. Raises AuditFailed if no device stored the entries."""
         if await begun:
             return
         if self._on_outage is not None:
             self._on_outage()
         raise AuditFailed(
-            "no audit device recorded the request: `audit_device_fails` in the node's log says why; then try again"
+            "no audit device recorded the request: see `audit_device_fails` in the node's log for the cause, then retry"
         )
 
     def begin(self, entries: Sequence[bytes]) -> asyncio.Future[bool]:
-        """Give entries to every device. The future says whether one has taken them; it need not be awaited."""
+        """Start delivering entries to all devices. The future tells whether one stored them; it need not be awaited."""
         waiting = _Waiting(entries, len(self._lanes))
         for lane in self._lanes:
             lane.add(waiting)
         return waiting.taken
 
     async def close(self) -> None:
-        """Wait for the entries under way; each ends within its deadline."""
+        """Wait for the deliveries in flight, each of which ends by its deadline."""
         for lane in self._lanes:
             await lane.drained()

@@ -1,8 +1,8 @@
-"""The enabled audit devices of one node: opened when a request first sees them, closed when they go or the node seals.
+"""The enabled audit devices of one node: opened on first use, and closed when disabled or when the node is sealed.
 
-Every request reads the table in its own transaction, so a request that was evaluated with a device is recorded by it,
-and a write that was evaluated without one conflicts with its enabling. A device that cannot be opened here stays in
-the table and takes nothing, so that requests fail (unless another device takes them) instead of going unrecorded.
+Every request reads the device table in its own transaction, so it is recorded by the devices that it saw, and a write
+conflicts with enabling a device concurrently. A device that cannot be opened on this node stays in the table and
+rejects entries, so requests fail instead of going unrecorded, unless another device records them.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from holdfast.proto.errors import AuditFailed, Corruption, FailedPrecondition, H
 from holdfast.storage.transaction import Transaction
 
 REOPEN_S = 1.0
-"""How long after a failure to open a device it is tried again, in seconds."""
+"""The delay before retrying a device that failed to open, in seconds."""
 
 TEST_S = 5.0
-"""How long a device may take for the entry that it is tried with, in seconds."""
+"""The timeout for a device's test entry, in seconds."""
 
 _CHAIN_PURPOSE = b"holdfast/audit/chain/1"
 
@@ -39,8 +39,10 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class _Enabled:
-    """One enabled device. Opens itself with the first entry, and again some time after it could not be opened. after:
-    closings under way, of which one may hold what this device is to open."""
+    """An enabled device. It opens at the first entry, and retries after a delay if that fails.
+
+    after: pending closes to wait for, since one of them may hold the same file.
+    """
 
     def __init__(
         self,
@@ -61,7 +63,7 @@ class _Enabled:
         self._after = set(after)
         self._opening = asyncio.Lock()
         self._sink: AuditSink | None = None
-        self._again_at = 0.0
+        self._retry_at = 0.0
         self._closed = False
 
     @property
@@ -74,13 +76,13 @@ class _Enabled:
 
     @cached_property
     def folder(self) -> Path | None:
-        """See WritesFiles."""
+        """The directory that the device writes to, or None if it writes no files."""
         kind: object = self._kind
         return kind.folder(self.device.settings, node_id=self._node_id) if isinstance(kind, WritesFiles) else None
 
     @property
     def record_all(self) -> Callable[[Sequence[bytes]], Awaitable[None]] | None:
-        """See AuditDevice; None until it is open."""
+        """The device's batch method; None until the device is open."""
         return getattr(self._sink, "write_all", None)
 
     async def _open(self) -> AuditSink:
@@ -91,12 +93,12 @@ class _Enabled:
                 await asyncio.wait(self._after)
                 self._after.clear()
             now = asyncio.get_running_loop().time()
-            if self._closed or self._kind is None or now < self._again_at:
+            if self._closed or self._kind is None or now < self._retry_at:
                 raise AuditFailed("the audit device is not open")
             try:
                 self._sink = await self._kind.open(self.device.settings, self._chain(), node_id=self._node_id)
             except (OSError, HoldfastError) as error:
-                self._again_at = now + REOPEN_S
+                self._retry_at = now + REOPEN_S
                 log.error("audit_device_not_open", device=self._path, error=said(error))
                 raise
             return self._sink
@@ -112,16 +114,20 @@ class _Enabled:
 
 
 class Elsewhere(Protocol):
-    """Whether the other nodes of the cluster can use a device."""
+    """Tests a device on the other nodes of the cluster."""
 
     async def __call__(self, path: str, device: Device) -> tuple[Mapping[str, str], Sequence[str]]:
-        """Why nodes cannot, by their ids, and the ids of those that did not say."""
+        """Return the error of each node that cannot use the device, and the IDs of the nodes that did not respond."""
         ...
 
 
 class AuditDevices:
-    """See the module. types: what can be enabled, by type. on_failure, on_outage: see AuditBroker. elsewhere: asked
-    before a device is enabled; without it there is one node."""
+    """Keeps this node's open devices in sync with the device table.
+
+    types: the available device types.
+    on_failure, on_outage: passed to AuditBroker.
+    elsewhere: tests a device on the other nodes before it is enabled; None for a single node.
+    """
 
     def __init__(
         self,
@@ -145,24 +151,26 @@ class AuditDevices:
         self._closing: set[asyncio.Task[None]] = set()
 
     async def current(self, txn: Transaction) -> AuditBroker:
-        """See AuditSource. Raises Corruption when the table or the audit key is damaged."""
-        record = await txn.parsed(TABLE_PATH, _as_it_is)
+        """Return the broker for the devices enabled in `txn`. Raises Corruption if the table or the audit key is
+        damaged.
+        """
+        record = await txn.parsed(TABLE_PATH, _identity)
         if record != self._record:
             mac = chain_mac(chain_key(await txn.view(AUDIT_PREFIX).get("key")))
-            # One that read the table before it changed is evaluated again, and must not bring back the old table.
+            # A request that read an outdated table is re-evaluated, and must not restore the old devices.
             if await txn.unchanged():
                 self._adopt(record, mac)
         return self._broker
 
     def _adopt(self, record: bytes | None, mac: Callable[[bytes], str]) -> None:
-        wanted = decode(record)
+        devices = decode(record)
         before = self._enabled
-        kept = {path: enabled for path, enabled in before.items() if enabled.device == wanted.get(path)}
-        self._close_later(self._broker, [enabled for path, enabled in before.items() if path not in kept])
+        unchanged = {path: enabled for path, enabled in before.items() if enabled.device == devices.get(path)}
+        self._close_later(self._broker, [enabled for path, enabled in before.items() if path not in unchanged])
         self._enabled = {
-            path: kept.get(path)
+            path: unchanged.get(path)
             or _Enabled(path, device, self.types.get(device.type), mac, self._node_id, self._runtime, self._closing)
-            for path, device in wanted.items()
+            for path, device in devices.items()
         }
         self._record = record
         self._broker = AuditBroker(
@@ -170,59 +178,63 @@ class AuditDevices:
         )
 
     def folders(self) -> list[Path]:
-        """Where devices that are in use here write files."""
+        """Return the directories in which this node's devices write files."""
         return [enabled.folder for enabled in self._enabled.values() if enabled.folder is not None]
 
     async def test(self, path: str, device: Device, mac: Callable[[bytes], str]) -> Sequence[str]:
-        """Have a device take an entry on every node, before it is enabled. Returns the nodes that did not answer.
+        """Write a test entry to a device on every node before it is enabled. Return the nodes that did not respond.
 
-        Raises FailedPrecondition with those that cannot, and why: they would refuse every request."""
-        async with self._tried(path, device, mac) as problem:
-            # The others try while it is open here: a file that several nodes name is seen to be taken.
-            failed, silent = ({}, ()) if self._elsewhere is None else await self._elsewhere(path, device)
+        Raises FailedPrecondition if a node cannot use the device, because that node would reject every request.
+        """
+        async with self._test_device(path, device, mac) as problem:
+            # Keep the device open here while the others test it, to detect a file that several nodes share.
+            failed, unresponsive = ({}, ()) if self._elsewhere is None else await self._elsewhere(path, device)
         problems = ({self._node_id: problem} if problem else {}) | dict(failed)
         if problems:
-            reasons = "; ".join(f"{node}: {why}" for node, why in sorted(problems.items()))
-            raise FailedPrecondition(f"nodes would refuse every request, for the device took no entry there: {reasons}")
-        return silent
+            reasons = "; ".join(f"{node}: {reason}" for node, reason in sorted(problems.items()))
+            raise FailedPrecondition(
+                f"the device failed its test entry on these nodes, which would then reject every request: {reasons}"
+            )
+        return unresponsive
 
     async def test_here(self, txn: Transaction, path: str, device: Device) -> str:
-        """Have a device take an entry on this node. Returns why it took none; else an empty string. txn: shows what is
-        enabled by now; what is not any more is closed first, for it may have the same file."""
+        """Write a test entry to a device on this node. Return the error, or "" on success.
+
+        txn: shows the enabled devices. Disabled ones are closed first, because they may use the same file.
+        """
         await self.current(txn)
         mac = chain_mac(chain_key(await txn.view(AUDIT_PREFIX).get("key")))
-        async with self._tried(path, device, mac) as problem:
+        async with self._test_device(path, device, mac) as problem:
             return problem
 
     @asynccontextmanager
-    async def _tried(self, path: str, device: Device, mac: Callable[[bytes], str]) -> AsyncIterator[str]:
+    async def _test_device(self, path: str, device: Device, mac: Callable[[bytes], str]) -> AsyncIterator[str]:
         kind = self.types.get(device.type)
-        tried = _Enabled(path, device, kind, mac, self._node_id, self._runtime, self._closing)
+        candidate = _Enabled(path, device, kind, mac, self._node_id, self._runtime, self._closing)
         problem = ""
         try:
             try:
                 async with asyncio.timeout(TEST_S):
-                    await tried.record(self._event("audit_device_test", {"device": path}).encode())
+                    await candidate.record(self._event("audit_device_test", {"device": path}).encode())
             except Exception as error:  # noqa: BLE001  (a plug-in: whatever it raises, the device is of no use)
                 problem = said(error)
             yield problem
         finally:
-            await tried.close()
+            await candidate.close()
 
     async def event(self, name: str, data: Mapping[str, Any]) -> None:
-        """Record what the node did by itself, with the devices that are open. Never raises: what has happened cannot be
-        refused any more."""
+        """Record a node event on the open devices. Never raises, because the event has already happened."""
         await self._deliver(self._broker, self._event(name, data))
 
     def sealed(self, reason: str) -> None:
-        """The node is sealed: record it, close the devices and drop what was decrypted. Returns at once."""
+        """Record that the node was sealed, close the devices and drop their decrypted settings. Does not block."""
         broker, devices = self._broker, list(self._enabled.values())
         self._record, self._enabled, self._broker = None, {}, AuditBroker(())
         if devices:
             self._close_later(broker, devices, self._event("sealed", {"reason": reason}))
 
     async def close(self) -> None:
-        """Close the devices when the entries under way have ended."""
+        """Close the devices once the deliveries in flight have finished."""
         await self._end(self._broker, list(self._enabled.values()), None)
         while self._closing:
             await asyncio.wait(set(self._closing))
@@ -252,12 +264,12 @@ class AuditDevices:
         )
 
 
-def _as_it_is(record: bytes | None) -> bytes | None:
+def _identity(record: bytes | None) -> bytes | None:
     return record
 
 
 def chain_key(audit_key: bytes | None) -> bytes:
-    """The key of the chains, out of the cluster's audit key. Raises Corruption when that is missing."""
+    """Derive the hash chain key from the cluster's audit key. Raises Corruption if the audit key is missing."""
     if audit_key is None or len(audit_key) != KEY_BYTES:
         raise Corruption("the audit key is missing or damaged: restore this cluster from a snapshot")
     return hmac.digest(audit_key, _CHAIN_PURPOSE, "sha256")

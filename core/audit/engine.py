@@ -1,4 +1,4 @@
-"""`sys/audit`: which devices record the requests; `sys/audit-hash` and `sys/audit-verify`, to read what they wrote."""
+"""`sys/audit` manages audit devices; `sys/audit-hash` and `sys/audit-verify` help to check their logs."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 VERIFY_MAX = 1000
-"""How many lines one request may have verified."""
+"""The maximum number of lines in one verify request."""
 
 
 _ENABLE: Mapping[str, Field] = {
-    "type": Text("The kind of device; the path when not given."),
-    "description": Text("For people."),
-    "options": Options("The device's options."),
+    "type": Text("Type of the audit device. Defaults to its path."),
+    "description": Text("Human-readable description of the audit device."),
+    "options": Options("Options of the audit device."),
 }
 
 
 def audit_mounts(devices: AuditDevices) -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`. All three see `local/audit`: the audit key and the table of devices."""
+    """Return the audit system mounts. All three use `local/audit`, which holds the audit key and the device table."""
     return [
         SystemMount("sys/audit/", AuditEngine(devices), AUDIT_PREFIX),
         SystemMount("sys/audit-hash/", Paths("audit-hash", _HASH.help, (_HASH,)), AUDIT_PREFIX),
@@ -40,7 +40,7 @@ def audit_mounts(devices: AuditDevices) -> Sequence[SystemMount]:
 
 
 class AuditEngine:
-    """`sys/audit`."""
+    """Serves `sys/audit`."""
 
     type = "audit"
     help = "The audit devices, which record every request."
@@ -49,18 +49,22 @@ class AuditEngine:
         self._devices = devices
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             PathSpec(
-                "", {Operation.READ: OperationSpec(self._list, "List the devices.")}, "The audit devices.", sudo=True
+                "",
+                {Operation.READ: OperationSpec(self._list, "List the enabled audit devices.")},
+                "The enabled audit devices.",
+                sudo=True,
             ),
             PathSpec(
                 "{device}",
                 {
-                    Operation.UPDATE: OperationSpec(self._enable, "Enable a device.", _ENABLE, asks_outside=True),
-                    Operation.DELETE: OperationSpec(self._disable, "Disable a device."),
+                    Operation.UPDATE: OperationSpec(
+                        self._enable, "Enable an audit device.", _ENABLE, asks_outside=True
+                    ),
+                    Operation.DELETE: OperationSpec(self._disable, "Disable an audit device."),
                 },
-                "One audit device.",
+                "An audit device.",
                 captures=_DEVICE,
                 sudo=True,
             ),
@@ -68,40 +72,43 @@ class AuditEngine:
 
     async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         devices = table.decode(await view.get(table.TABLE_NAME))
-        return Response(data={path: _shown(path, device) for path, device in sorted(devices.items())})
+        return Response(data={path: _to_response(path, device) for path, device in sorted(devices.items())})
 
     async def _enable(self, ctx: HandlerContext, view: StorageView) -> Response:
         path = ctx.fields["device"] + "/"
-        device = self._asked(ctx)
+        device = self._device_from_request(ctx)
         devices = table.decode(await view.get(table.TABLE_NAME))
         if path in devices:
-            raise AlreadyExists("an audit device is enabled at this path: disable it first, or choose another path")
-        if len(devices) >= table.DEVICES_MAX:
-            raise FailedPrecondition(
-                f"{table.DEVICES_MAX} audit devices are enabled, the most allowed: disable one first"
+            raise AlreadyExists(
+                "an audit device is already enabled at this path: disable it first, or choose another path"
             )
-        # An act outside the view, which may be repeated: a test entry. A device that takes none would stop its node.
-        silent = await self._devices.test(path, device, chain_mac(chain_key(await view.get("key"))))
+        if len(devices) >= table.DEVICES_MAX:
+            raise FailedPrecondition(f"the limit of {table.DEVICES_MAX} audit devices is reached: disable one first")
+        # The test entry is a side effect that is safe to repeat. A broken device would make its node reject all
+        # requests.
+        unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await view.get("key"))))
         view.put(table.TABLE_NAME, table.encode(devices | {path: device}))
         return Response(
             warnings=tuple(
-                f"{node} is sealed or did not answer: it refuses every request if it cannot use the device"
-                for node in silent
+                f"{node} is sealed or did not respond: it will reject every request if it cannot use the device"
+                for node in unresponsive
             )
         )
 
-    def _asked(self, ctx: HandlerContext) -> Device:
+    def _device_from_request(self, ctx: HandlerContext) -> Device:
         kind = ctx.data["type"] or ctx.fields["device"]
         if kind not in self._devices.types:
-            known = ", ".join(sorted(self._devices.types))
-            raise InvalidArgument(f"there is no such type of audit device; there are: {known}", field="type")
+            available = ", ".join(sorted(self._devices.types))
+            raise InvalidArgument(f"no such type of audit device; the available types are: {available}", field="type")
         options: dict[str, str] = ctx.data["options"] or {}
-        takes = self._devices.types[kind].options
-        if not options.keys() <= takes.keys() | table.SETTLED.keys():
-            raise InvalidArgument(f"the device has no such option; it takes: {', '.join(takes)}", field="options")
+        accepted = self._devices.types[kind].options
+        if not options.keys() <= accepted.keys() | table.SETTLED.keys():
+            raise InvalidArgument(f"the device has no such option; it accepts: {', '.join(accepted)}", field="options")
         for name, value in table.SETTLED.items():
             if options.get(name, value).lower() != value:
-                raise InvalidArgument(f"{name} is always {value or 'empty'} here: leave it out", field="options")
+                raise InvalidArgument(
+                    f"{name} is always {value or 'empty'} in Holdfast: omit this option", field="options"
+                )
         device = Device(
             type=kind,
             uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
@@ -121,14 +128,14 @@ class AuditEngine:
 
 
 async def hash_value(ctx: HandlerContext, view: StorageView) -> Response:
-    """The hash under which a value stands in a device's log."""
+    """Return the HMAC that represents a value in a device's log."""
     if ctx.fields["device"] + "/" not in table.decode(await view.get(table.TABLE_NAME)):
         raise NotFound("no audit device is enabled at this path: see sys/audit")
     return Response(data={"hash": Hasher.load(await view.get("key")).hash(ctx.data["input"])})
 
 
 async def verify_lines(ctx: HandlerContext, view: StorageView) -> Response:
-    """Whether the macs of lines were made with this cluster's chain key."""
+    """Return whether each line's MAC was computed with this cluster's chain key."""
     mac = chain_mac(chain_key(await view.get("key")))
     return Response(
         data={
@@ -140,7 +147,7 @@ async def verify_lines(ctx: HandlerContext, view: StorageView) -> Response:
     )
 
 
-def _shown(path: str, device: Device) -> Mapping[str, Any]:
+def _to_response(path: str, device: Device) -> Mapping[str, Any]:
     return {
         "type": device.type,
         "path": path,
@@ -151,7 +158,7 @@ def _shown(path: str, device: Device) -> Mapping[str, Any]:
     }
 
 
-_DEVICE = {"device": "The path that the device is enabled at, without its final slash."}
+_DEVICE = {"device": "Path of the audit device, without the trailing slash."}
 
 _HEX = "64 hexadecimal digits"
 
@@ -160,20 +167,25 @@ _HASH = PathSpec(
     {
         Operation.UPDATE: OperationSpec(
             hash_value,
-            "Hash a value.",
-            {"input": Text("The value.", required=True, secret=True, bytes_max=1024 * 1024)},
+            "Compute the audit hash of a value.",
+            {"input": Text("Value to hash.", required=True, secret=True, bytes_max=1024 * 1024)},
         )
     },
-    "The hash under which a value stands in the log.",
+    "Computes the HMAC that represents a value in the audit log.",
     captures=_DEVICE,
     sudo=True,
 )
 
 _LINES = Objects(
-    "The lines.",
+    "Audit log lines to verify.",
     members={
-        "digest": Text("Its SHA-256, as the mac covers it.", required=True, pattern="[0-9a-fA-F]{64}", rule=_HEX),
-        "mac": Text("Its mac."),
+        "digest": Text(
+            "SHA-256 digest of the part of the line that the MAC covers.",
+            required=True,
+            pattern="[0-9a-fA-F]{64}",
+            rule=_HEX,
+        ),
+        "mac": Text("MAC of the line."),
     },
     required=True,
     count_max=VERIFY_MAX,
@@ -181,6 +193,6 @@ _LINES = Objects(
 
 _VERIFY = PathSpec(
     "",
-    {Operation.UPDATE: OperationSpec(verify_lines, "Check lines.", {"lines": _LINES})},
-    "Whether lines of the log were made by this cluster.",
+    {Operation.UPDATE: OperationSpec(verify_lines, "Verify the MACs of audit log lines.", {"lines": _LINES})},
+    "Verifies that audit log lines were written by this cluster.",
 )

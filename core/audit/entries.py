@@ -1,7 +1,7 @@
-"""One line of an audit log: what was asked, or what came of it, or what the node did by itself.
+"""Audit entries: one line each for a request, a response or a node event.
 
-Entries hold paths and the names of members, as Vault's do, because an audit without them answers nothing. Every string
-and number given or answered, the token and its accessor are keyed hashes.
+As in Vault, paths and parameter names are in plaintext, because the log is useless without them. Every string and
+number in the request and response, the token and its accessor are HMACs.
 """
 
 from __future__ import annotations
@@ -15,8 +15,10 @@ from holdfast.storage.redacted import Redacted
 
 
 class Asker(Redacted, frozen=True):
-    """Who asked, as every entry of a request says it, with the token and its accessor hashed. json: the same as the
-    member `auth` of a line. It is half of each, and kept with what is decided about a token."""
+    """The caller as recorded in a request's entries, with the token and its accessor hashed.
+
+    json: the encoded `auth` object. It is half of each line, so it is cached with the token.
+    """
 
     token: str
     policies: tuple[str, ...]
@@ -32,8 +34,8 @@ def asker(
     entity_id: str = "",
     identity_policies: tuple[str, ...] = (),
 ) -> Asker:
-    """See Asker."""
-    members = {
+    """Build and encode the caller part of an entry."""
+    fields = {
         "client_token": token,
         "accessor": accessor,
         "display_name": display_name,
@@ -41,28 +43,29 @@ def asker(
         "entity_id": entity_id,
         "identity_policies": identity_policies,
     }
-    return Asker(token, policies, msgspec.Raw(msgspec.json.encode(members)))
+    return Asker(token, policies, msgspec.Raw(msgspec.json.encode(fields)))
 
 
 Hashed = msgspec.Raw
-"""The hashed members of an answer that will be given again, as JSON."""
+"""The hashed data of a repeatable response, encoded as JSON."""
 
 
-_NOBODY = asker()
+_ANONYMOUS = asker()
 
 
 class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """type: a "request" is recorded when it is decided, its "response" before it is answered; an "event" is what a node
-        does by itself, such as sealing, with `operation` its name.
-    `error`: the wire reason; empty when there was none.
-    `path`: relative to the namespace.
-    `data`: hashed members; those of an event are in the clear.
-    `response`: the hashed answer.
+    """One audit entry.
+
+    type: "request" is recorded at authorization and "response" before responding. "event" is something that the node
+        does on its own, such as sealing; `operation` is then its name.
     time: RFC 3339, UTC.
-    certificate: the serial number of the client's, where an auth method was shown one.
-    network_rule: the one that would have refused the request, were it in force.
-    about: the part of the line that describes the request, once it is made; both entries of a request share it, so that
-        it is made once.
+    path: relative to the namespace.
+    certificate: the serial number of the client certificate, if one was presented to an auth method.
+    data: the hashed parameters. An event's data is in plaintext.
+    error: the error's reason code, or "".
+    response: the hashed response data.
+    network_rule: the staged network rule that would have denied the request.
+    about: a cache of the encoded request part, which both entries of a request share.
     """
 
     type: Literal["request", "response", "event"]
@@ -76,7 +79,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     remote_address: str = ""
     forwarded_by: str = ""
     certificate: str = ""
-    asker: Asker = _NOBODY
+    asker: Asker = _ANONYMOUS
     data: Any = None
     error: str = ""
     response: Any = None
@@ -87,53 +90,57 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     about: list[bytes] = []
 
     def encode(self) -> bytes:
-        """A JSON object on one line, in the form of Vault's audit log, without a newline."""
+        """Return the entry as one line of JSON in Vault's audit log format, without a newline."""
         kind = self.type
         if kind == "event":
-            members = {"time": self.time, "type": "event", "node_id": self.node_id}
-            return _ENCODER.encode(members | {"event": self.operation, "data": self.data})
+            fields = {"time": self.time, "type": "event", "node_id": self.node_id}
+            return _ENCODER.encode(fields | {"event": self.operation, "data": self.data})
         if not self.about:
-            self.about.append(_ENCODER.encode(_members(self, self.request_id, self.path, self.remote_address))[1:-1])
+            self.about.append(
+                _ENCODER.encode(_request_fields(self, self.request_id, self.path, self.remote_address))[1:-1]
+            )
         result = b""
         if kind == "response":
             if type(self.response) is Hashed and not self.lease_id and self.wrap_info is None:
                 result = b',"response":{"data":%b,"warnings":%d}' % (self.response, self.warnings)
             else:
-                result = b',"response":%b' % _ENCODER.encode(_answer(self))
+                result = b',"response":%b' % _ENCODER.encode(_response_fields(self))
         if self.network_rule or self.error:
             refusal = {"network_rule": self.network_rule, "error": self.error}
             result += b"," + _ENCODER.encode({name: value for name, value in refusal.items() if value})[1:-1]
         return b"".join((start_of(kind, self.time), self.about[0], result, b"}"))
 
     def about_others(self) -> Sequence[bytes]:
-        """What `about` is for all entries that differ in nothing but id, path and address: the parts around these."""
-        return _ENCODER.encode(_members(self, *[msgspec.Raw(_GAP)] * 3))[1:-1].split(_GAP)
+        """Return the encoded request part, split at the ID, path and address, for reuse by entries that differ only in
+        those.
+        """
+        return _ENCODER.encode(_request_fields(self, *[msgspec.Raw(_GAP)] * 3))[1:-1].split(_GAP)
 
     def __repr__(self) -> str:
         return f"<AuditEntry {self.type} request_id={self.request_id!r}>"
 
 
-_ENCODER = msgspec.json.Encoder(enc_hook=float)  # which knows no numbers that keep their spelling
+_ENCODER = msgspec.json.Encoder(enc_hook=float)  # numbers that preserve their spelling become floats
 
 
 _GAP = b"\0"
-"""For what is to be put into a line: no JSON holds this byte."""
+"""A placeholder for a value to insert later. Encoded JSON never contains this byte."""
 
 
 def start_of(kind: str, time: str) -> bytes:
-    """What every line of a kind and a time begins with."""
+    """Return the start of a line with this type and time."""
     return b'{"time":"%b","type":"%b",' % (time.encode(), kind.encode())
 
 
 AROUND_ANSWER = b',"response":{"data":', b',"warnings":0}}'
-"""What stands before the hashed members of an answer without warnings, and after them, where the line ends."""
+"""The bytes before and after the hashed data of a response without warnings, up to the end of the line."""
 
 
 _Text = str | msgspec.Raw
 
 
-def _members(entry: AuditEntry, request_id: _Text, path: _Text, remote_address: _Text) -> dict[str, Any]:
-    shown = {"client_certificate_serial_number": entry.certificate} if entry.certificate else {}
+def _request_fields(entry: AuditEntry, request_id: _Text, path: _Text, remote_address: _Text) -> dict[str, Any]:
+    certificate = {"client_certificate_serial_number": entry.certificate} if entry.certificate else {}
     return {
         "node_id": entry.node_id,
         "auth": entry.asker.json,
@@ -145,15 +152,15 @@ def _members(entry: AuditEntry, request_id: _Text, path: _Text, remote_address: 
             "data": entry.data,
             "remote_address": remote_address,
             "forwarded_from": entry.forwarded_by,
-            **shown,
+            **certificate,
         },
     }
 
 
-def _answer(entry: AuditEntry) -> dict[str, Any]:
-    answer: dict[str, Any] = {"data": entry.response, "warnings": entry.warnings}
+def _response_fields(entry: AuditEntry) -> dict[str, Any]:
+    response: dict[str, Any] = {"data": entry.response, "warnings": entry.warnings}
     if entry.lease_id:
-        answer["secret"] = {"lease_id": entry.lease_id}
+        response["secret"] = {"lease_id": entry.lease_id}
     if entry.wrap_info is not None:
-        answer["wrap_info"] = entry.wrap_info
-    return answer
+        response["wrap_info"] = entry.wrap_info
+    return response

@@ -1,4 +1,4 @@
-"""Keyed hashes of what an audit entry must not show, and the key they are made with."""
+"""HMACs of the sensitive values in audit entries, and the audit key."""
 
 from __future__ import annotations
 
@@ -18,26 +18,27 @@ KEY_BYTES = 32
 
 
 class Detail(NamedTuple):
-    """How much of a request or response an entry shows value by value; more is recorded as one hash. So no request
-    makes a node compute hundreds of thousands of hashes, or write a line of megabytes."""
+    """Limits on the data that an entry hashes value by value. Larger data is recorded as a single hash, so no request
+    can make a node compute hundreds of thousands of hashes or write a line of megabytes.
+    """
 
     values_max: int
     name_chars_max: int
 
     def covers(self, value: Any) -> bool:
-        """Whether a JSON value is within these limits."""
+        """Return whether a JSON value is within these limits."""
         return not json_codec.exceeds(value, values_max=self.values_max, name_chars_max=self.name_chars_max)
 
 
 AUTHENTICATED = Detail(values_max=json_codec.MANY_VALUES, name_chars_max=128 * 1024)
 UNAUTHENTICATED = Detail(values_max=128, name_chars_max=2048)
-"""For the data of a request without a valid token: a client that anyone can be must not fill the audit disk."""
+"""The limits for a request without a valid token, so that anonymous clients cannot fill the audit disk."""
 
 _ONLY_STRINGS = frozenset({str})
 
 
 class Hasher:
-    """Keyed hashes of sensitive values: equal values can be recognised, and a guess checked by who holds the key."""
+    """Computes HMACs of sensitive values. Equal values have equal hashes, and a holder of the key can check a guess."""
 
     __slots__ = ("_keyed",)
 
@@ -46,20 +47,22 @@ class Hasher:
 
     @classmethod
     def load(cls, key: bytes | None) -> Hasher:
-        """Of the stored key. Raises Corruption when an initialised cluster has none."""
+        """Return the hasher for the stored key. Raises Corruption if the key is missing or damaged."""
         if key is None or len(key) != KEY_BYTES:
             raise Corruption("the audit key is missing or damaged: restore this cluster from a snapshot")
         return cls(key)
 
     def hash(self, value: str) -> str:
-        """ "hmac-sha256:" and hex digits, Vault's form; empty for an empty value."""
+        """Return "hmac-sha256:" and the hex digest, as Vault does, or "" for an empty value."""
         if not value:
             return ""
         return "hmac-sha256:" + self._keyed.hex(value.encode(errors="surrogatepass"))
 
     def scrub(self, value: Any, detail: Detail = AUTHENTICATED) -> Any:
-        """A JSON value with every string and number hashed; names, booleans and null stay. One that exceeds `detail` is
-        one hash, of its JSON with sorted members and without spaces."""
+        """Return a JSON value with every string and number hashed. Keys, booleans and null are unchanged.
+
+        A value that exceeds `detail` becomes a single hash of its canonical JSON (sorted keys, no spaces).
+        """
         if detail.covers(value):
             return self._scrub(value)
         return self.hash(json_codec.canonical(value))
@@ -67,18 +70,18 @@ class Hasher:
     def _scrub(self, value: Any) -> Any:
         if isinstance(value, str):
             return self.hash(value)
-        if isinstance(value, dict):  # most members are strings
+        if isinstance(value, dict):  # most values are strings
             return {name: self.hash(item) if type(item) is str else self._scrub(item) for name, item in value.items()}
         if isinstance(value, list | tuple):
             return self._hashes(value) if _ONLY_STRINGS.issuperset(map(type, value)) else list(map(self._scrub, value))
         return value if value is None or isinstance(value, bool) else self.hash(str(value))
 
     def _hashes(self, values: Sequence[str]) -> list[str]:
-        """As `hash`, of each: a list has a thousand names."""
+        """Hash each string. This is a fast path for long lists of keys."""
         keyed = self._keyed.hex
         return ["hmac-sha256:" + keyed(value.encode("utf-8", "surrogatepass")) if value else "" for value in values]
 
 
 def create_key(view: StorageView, random_bytes: Callable[[int], bytes]) -> None:
-    """Make the cluster's audit key. Once, at bootstrap."""
+    """Generate the cluster's audit key. Called once, at bootstrap."""
     view.put("key", random_bytes(KEY_BYTES))

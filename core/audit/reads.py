@@ -1,4 +1,7 @@
-"""The lines of reads that came together and were decided on before: those that a trail of each would record."""
+"""Builds the audit lines of a batch of reads with cached decisions.
+
+They equal the lines that AuditTrail would write.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,10 @@ from holdfast.proto.errors import HoldfastError
 
 
 class ReadLines:
-    """See the module. Reads that differ in nothing but path and answer, as those of one message, have lines that differ
-    in nothing else: the rest is encoded once. answered: when they are answered."""
+    """Builds audit lines for a batch, encoding the parts that its reads share only once.
+
+    answered: the response time.
+    """
 
     def __init__(self, node_id: str, answered: str) -> None:
         self._node_id = node_id
@@ -28,61 +33,65 @@ class ReadLines:
         self._before_path = self._after_path = b""
 
     def of(
-        self, standing: Standing, request: Request, answer: Response | HoldfastError | None, decided: str
+        self, context: Standing, request: Request, answer: Response | HoldfastError | None, decided: str
     ) -> Sequence[bytes]:
-        """The lines of one read, which has no members. answer: None for one that was given up. decided: when."""
-        hasher, place = standing.hasher, standing.place
-        if hasher is None or standing.broker is None or not standing.broker.active:
+        """Return the lines of one read without parameters.
+
+        answer: None if the read was cancelled. decided: the time of the decision.
+        """
+        hasher, place = context.hasher, context.place
+        if hasher is None or context.broker is None or not context.broker.active:
             return ()
-        assert place is not None, "known since the decision"
+        assert place is not None, "set by the decision"
         if decided != self._decided:
             self._decided, self._request = decided, start_of("request", decided)
         like = (
-            standing.asker, place.scope, request.forwarded_by, request.certificates, request.id, request.remote_address
+            context.asker, place.scope, request.forwarded_by, request.certificates, request.id, request.remote_address
         )  # fmt: skip
         if like != self._like:
-            self._begin(standing, request, like)
+            self._begin(context, request, like)
         before, path, after = self._before_path, _json(place.path), self._after_path
-        asked = b"".join((self._request, before, path, after, b"}"))
+        request_line = b"".join((self._request, before, path, after, b"}"))
         if answer is None:
-            return (asked,)
+            return (request_line,)
         if type(answer) is Response and not (answer.lease_id or answer.wrap_info is not None or answer.warnings):
-            given = hashed(hasher, answer, standing.clear_keys[1])
-            if type(given) is Hashed:
-                return asked, b"".join((self._response, before, path, after, _ANSWER, given, _END))
+            hashed_data = hashed(hasher, answer, context.clear_keys[1])
+            if type(hashed_data) is Hashed:
+                return request_line, b"".join((self._response, before, path, after, _ANSWER, hashed_data, _END))
         outcome: dict[str, Any] = (
             {"error": answer.reason}
             if isinstance(answer, HoldfastError)
-            else members_of(hasher, answer, standing.clear_keys[1])
+            else members_of(hasher, answer, context.clear_keys[1])
         )
         about = [before + path + after]
-        entry = self._entry(standing, request)
+        entry = self._entry(context, request)
         entry = msgspec.structs.replace(entry, type="response", time=self._answered, about=about, **outcome)
-        return asked, entry.encode()
+        return request_line, entry.encode()
 
-    def _begin(self, standing: Standing, request: Request, like: tuple[Any, ...]) -> None:
-        """Encode what the lines of reads like this one have in common. All but the last two of `like` hold for other
-        messages too."""
+    def _begin(self, context: Standing, request: Request, like: tuple[Any, ...]) -> None:
+        """Encode the parts that similar reads share. All but the last two items of `like` are also the same across
+        batches.
+        """
         if like[:-2] != self._like[:-2]:
-            self._around = self._entry(standing, request).about_others()
+            self._around = self._entry(context, request).about_others()
         self._like = like
         start, after_id, after_path, end = self._around
         self._before_path = b"".join((start, _json(request.id), after_id))
         self._after_path = b"".join((after_path, _json(request.remote_address), end))
 
-    def _entry(self, standing: Standing, request: Request) -> AuditEntry:
-        assert standing.asker is not None, "there is one with the key"
-        assert standing.place is not None, "known since the decision"
+    def _entry(self, context: Standing, request: Request) -> AuditEntry:
+        assert context.asker is not None, "set whenever there is a hasher"
+        assert context.place is not None, "set by the decision"
         return AuditEntry(
             type="request",
             time="",
             operation=request.operation.value,
-            namespace_id=standing.place.scope.id,
-            namespace_path=standing.place.scope.path,
+            namespace_id=context.place.scope.id,
+            namespace_path=context.place.scope.path,
             node_id=self._node_id,
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
-            asker=standing.asker,
+            asker=context.asker,
             data={},
         )
 

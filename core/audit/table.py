@@ -1,4 +1,4 @@
-"""The audit devices that are enabled, as stored: one record, `local/audit/devices`. They belong to one cluster."""
+"""The table of enabled audit devices: one record, `local/audit/devices`, which is not replicated to other clusters."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ TABLE_NAME = "devices"
 TABLE_PATH = f"{AUDIT_PREFIX}/{TABLE_NAME}"
 
 DEVICES_MAX = 16
-"""How many devices may be enabled."""
+"""The maximum number of enabled devices."""
 
 
 SETTLED: Mapping[str, str] = {"format": "json", "hmac_accessor": "true", "log_raw": "false", "prefix": ""}
-"""Options of Vault's devices that have one value here."""
+"""Options of Vault's audit devices that have a fixed value in Holdfast."""
 
 
 class Device(msgspec.Struct, frozen=True, kw_only=True):
-    """One device. uuid: made anew whenever one is enabled. created: RFC 3339, UTC."""
+    """An audit device table entry. uuid: generated when the device is enabled. created: RFC 3339, UTC."""
 
     type: str
     uuid: str
@@ -32,7 +32,7 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def settings(self) -> dict[str, str]:
-        """The options that its type has."""
+        """The type-specific options."""
         return {name: value for name, value in self.options.items() if name not in SETTLED}
 
 
@@ -42,11 +42,11 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def encode(devices: Mapping[str, Device]) -> bytes:
-    """The record of the devices by their path; a path ends in "/"."""
+    """Encode the devices by path. Paths end in "/"."""
     return msgspec.msgpack.encode(_Table(format=FORMAT, devices=dict(devices)))
 
 
 def decode(record: bytes | None) -> dict[str, Device]:
-    """The devices in a record; none when there is no record. Raises Corruption."""
-    table = decode_record(record, _Table, "the table of audit devices")
+    """Decode the table; a missing record means no devices. Raises Corruption."""
+    table = decode_record(record, _Table, "the audit device table")
     return {} if table is None else table.devices

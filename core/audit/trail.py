@@ -1,4 +1,4 @@
-"""The entries of one request."""
+"""Builds and records the audit entries of one request."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from holdfast.core.tokens import Known, TokenEntry
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 
-_KEPT_BYTES_MAX = 2048
-"""How long the hashes of an answer may be, as JSON, to be kept for the next one like it."""
+_CACHED_BYTES_MAX = 2048
+"""The maximum size of a hashed response, as JSON, that is cached for identical responses."""
 
 _UNAUTHENTICATED_CLEAR_CHARS_MAX = 2048
 """The longest value, as JSON, that `audit_non_hmac_request_keys` leaves unhashed in a request without a valid token."""
 
 
 class Standing(NamedTuple):
-    """What the entries of equal requests have in common. See AuditTrail."""
+    """The audit state that equal requests share, cached with their decision. The fields are those of AuditTrail."""
 
     broker: AuditBroker | None
     hasher: Hasher | None
@@ -49,10 +49,11 @@ class Standing(NamedTuple):
 
 
 class AuditTrail:
-    """The entries of one request: first its decision, then its outcome, each once.
+    """The audit entries of one request: first its decision, then its outcome, each recorded once.
 
-    What changes something awaits `decision` first, so that nothing happens that is not recorded. What only reads has
-    the decision noted (`decided`), and recorded together with the outcome, before anybody is answered."""
+    A write awaits `decision` first, so that nothing changes unrecorded. A read only notes its decision (`decided`),
+    which is recorded together with the outcome before the response is sent.
+    """
 
     def __init__(self, source: AuditSource, request: Request, now: Callable[[], datetime], node_id: str = "") -> None:
         self._source = source
@@ -72,24 +73,24 @@ class AuditTrail:
         self._noted_as_is = False
         self._asker: Asker | None = None
         self.token: TokenEntry | None = None
-        """The entry of the request's token, once it is known."""
+        """The request's token entry, once it is authenticated."""
         self.identity_policies: tuple[str, ...] = ()
-        """The policies that come of the token's entity, once they are known."""
+        """The policies from the token's entity, once they are loaded."""
         self.place: Place | None = None
-        """The namespace of the request and its path in there, once they are known."""
+        """The request's namespace and relative path, once they are resolved."""
         self.made: TokenEntry | None = None
-        """The entry of the token that a login made; it stands in the entry of the outcome."""
+        """The token that a login created. The response entry shows it."""
         self.clear_keys: tuple[Sequence[str], Sequence[str]] = (), ()
-        """Members of the request and of its answer that are recorded as they are: so the mount is tuned."""
+        """The request and response fields that the mount is tuned to record in plaintext."""
         self.network_rule = ""
-        """The network rule that would have refused the request."""
+        """The staged network rule that would have denied the request."""
 
     def another(self, request: Request) -> AuditTrail:
-        """The trail of a request that is done with this one."""
+        """Return a new trail for a related request."""
         return AuditTrail(self._source, request, self._now, self._node_id)
 
     async def prepare(self, txn: Transaction) -> None:
-        """Find the devices that are enabled, and the key, while there is one to be had."""
+        """Load the enabled devices and the audit key, while the node is unsealed."""
         self._noted_as_is = False
         self._asker = None
         self._broker = await self._source.current(txn)
@@ -97,20 +98,20 @@ class AuditTrail:
             self._hasher = await txn.parsed(KEY_PATH, Hasher.load)
 
     async def recognised(self, txn: Transaction, known: Known) -> None:
-        """The request's token is known."""
+        """Record the request's authenticated token."""
         self.token = known.entry
         if self._hasher is not None:
             self._hashed_token, self._hashed_accessor, self._askers = await txn.cached((known, "audit"), self._hashes)
 
     def standing(self) -> Standing:
-        """What holds for every request of this token for this path."""
+        """Return the state that all requests with this token and path share."""
         return Standing(
             self._broker, self._hasher, self._hashed_token, self._hashed_accessor, self.token, self.identity_policies,
-            self.place, self.clear_keys, None if self._hasher is None else self._who(self._hasher),
+            self.place, self.clear_keys, None if self._hasher is None else self._caller(self._hasher),
         )  # fmt: skip
 
     def resume(self, standing: Standing) -> None:
-        """Go on from what was known after the decision on an equal request."""
+        """Restore the state that was cached with an equal request's decision."""
         self._noted_as_is = False
         (
             self._broker, self._hasher, self._hashed_token, self._hashed_accessor, self.token, self.identity_policies,
@@ -118,43 +119,44 @@ class AuditTrail:
         ) = standing  # fmt: skip
 
     async def _hashes(self, txn: Transaction) -> tuple[str, str, dict[tuple[str, ...], Asker]]:
-        """How the token and its accessor stand in every entry, and who asks, by the policies that come of the token's
-        entity."""
+        """Return the hashes of the token and its accessor, and an empty cache of callers by identity policies."""
         hasher = await txn.parsed(KEY_PATH, Hasher.load)
         assert self.token is not None
         return hasher.hash(self._request.token), hasher.hash(self.token.accessor), {}
 
     def decided(self, error: HoldfastError | None = None, at: datetime | None = None) -> None:
-        """The request was allowed, or why not: to be recorded with its outcome, if it is not before. at: when, if that
-        was not just now."""
+        """Note that the request was allowed, or why not. The entry is recorded with the outcome at the latest.
+
+        at: the time of the decision, if it was not just now.
+        """
         if self._hasher is not None and not self._decided and self._noted is None:
             self._noted = self._entry("request", self._hasher, error, None, at)
             self._noted_as_is = True
 
     async def decision(self) -> None:
-        """Record, before anything is changed, that the request was allowed. Raises AuditFailed."""
+        """Record that the request was allowed, before anything is changed. Raises AuditFailed."""
         self.begin_decision()
         if self._deciding is not None:
             begun, self._deciding = self._deciding, None
             await self.recorded(begun)
 
     def begin_decision(self) -> None:
-        """Have that recorded, for `decision` to wait for."""
+        """Start recording the decision. `decision` waits for it."""
         self.decided()
         if self._noted is not None:
-            assert self._broker is not None, "what is noted is for its devices"
+            assert self._broker is not None, "a noted entry implies a broker"
             self._like, self._noted, self._decided = self._noted, None, True
             if self._broker.active:
                 self._deciding = self._broker.begin((self._like.encode(),))
 
     def abandoned(self) -> None:
-        """Nobody waits for an answer any more, and there will be none: record that the request was allowed."""
+        """Record the noted decision of a request that was cancelled and will have no outcome."""
         if self._noted is not None and self._broker is not None:
             self._broker.begin((self._noted.encode(),))
             self._noted, self._decided = None, True
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:
-        """Record, before the reply, what came of it, and wait for the decision, if nobody has. Raises AuditFailed."""
+        """Record the outcome, and wait for the decision's entry if it is still in flight. Raises AuditFailed."""
         if response is not None:
             response = await self.prehash(response)
         begun = self.begin_outcome(response=response, error=error)
@@ -174,19 +176,19 @@ class AuditTrail:
     def begin_outcome(
         self, *, response: Response | None = None, error: HoldfastError | None = None
     ) -> asyncio.Future[bool] | None:
-        """As `outcome`, which goes on with `recorded`; None when there is nothing to wait for."""
+        """Start recording the outcome. Return a future for `recorded`, or None if there is nothing to record."""
         lines = self.lines_of_outcome(response=response, error=error)
         return self._broker.begin(lines) if lines and self._broker is not None else None
 
     @property
     def broker(self) -> AuditBroker | None:
-        """The way to the devices, once it is known."""
+        """The audit broker, once `prepare` has run."""
         return self._broker
 
     def lines_of_outcome(
         self, *, response: Response | None = None, error: HoldfastError | None = None
     ) -> Sequence[bytes]:
-        """What is to be recorded before anybody learns of the outcome: by the caller, with `broker`."""
+        """Return the lines that the caller must record through `broker` before it reveals the outcome."""
         if self._hasher is None or self._broker is None or not self._broker.active:
             return ()
         self.decided(error)
@@ -196,7 +198,7 @@ class AuditTrail:
         return lines
 
     async def recorded(self, begun: asyncio.Future[bool]) -> None:
-        """Wait until a device has the entries that were begun. Raises AuditFailed."""
+        """Wait until a device has stored the entries. Raises AuditFailed."""
         assert self._broker is not None
         await self._broker.taken(begun)
 
@@ -209,7 +211,7 @@ class AuditTrail:
         at: datetime | None = None,
     ) -> AuditEntry:
         like = self._noted or self._like
-        if like is not None and self._noted_as_is and self.made is None:  # most of it is the same
+        if like is not None and self._noted_as_is and self.made is None:  # reuse the unchanged parts
             return msgspec.structs.replace(
                 like,
                 type=kind,
@@ -233,7 +235,7 @@ class AuditTrail:
             remote_address=request.remote_address,
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
-            asker=self._who(hasher, self.made if response is not None else None),
+            asker=self._caller(hasher, self.made if response is not None else None),
             data=self._hashed_data[0],
             error="" if error is None else error.reason,
             network_rule=self.network_rule,
@@ -241,13 +243,13 @@ class AuditTrail:
         )
 
     def _hash_data(self, hasher: Hasher) -> Any:
-        if is_prepared(self._request):  # it has too many values to show
+        if is_prepared(self._request):  # too many values to hash individually
             return hasher.hash(canonical_json(self._request))
         scrub = _scrubbed if self.token is not None else _scrub_unauthenticated
         return scrub(hasher, self._request.data, self.clear_keys[0])
 
-    def _who(self, hasher: Hasher, made: TokenEntry | None = None) -> Asker:
-        """made: stands in the place of the request's token."""
+    def _caller(self, hasher: Hasher, made: TokenEntry | None = None) -> Asker:
+        """Return the caller part of an entry. made: a new token to show instead of the request's."""
         if self._asker is not None and made is None:
             return self._asker
         if self._hashed_token is None:
@@ -257,7 +259,7 @@ class AuditTrail:
             return asker(token=self._hashed_token, accessor=self._hashed_accessor)
         if made is None and (known := self._askers.get(self.identity_policies)) is not None:
             return known
-        found = asker(
+        caller = asker(
             token=self._hashed_token,
             accessor=self._hashed_accessor if made is None else hasher.hash(made.accessor),
             display_name=token.display_name,
@@ -265,7 +267,7 @@ class AuditTrail:
             entity_id=token.entity_id,
             identity_policies=self.identity_policies,
         )
-        return found if made is not None else self._askers.setdefault(self.identity_policies, found)
+        return caller if made is not None else self._askers.setdefault(self.identity_policies, caller)
 
 
 class _Prehashed(dict[str, Any]):
@@ -282,7 +284,7 @@ async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str
 
 
 def members_of(hasher: Hasher, response: Response, clear: Sequence[str]) -> dict[str, Any]:
-    """The members of an entry that describe an answer."""
+    """Return the entry fields that describe a response."""
     return {
         "response": hashed(hasher, response, clear),
         "lease_id": response.lease_id,
@@ -292,7 +294,7 @@ def members_of(hasher: Hasher, response: Response, clear: Sequence[str]) -> dict
 
 
 def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
-    """What an answer holds, as an entry shows it; `Hashed` where that is kept for the next answer like it."""
+    """Return a response's hashed data. The result is `Hashed` if it is cached for identical responses."""
     if response.raw is not None:
         return {"raw": hasher.hash(response.raw.body.decode("latin-1"))}
     if response.stored_data is not None:
@@ -300,7 +302,7 @@ def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
     if (derived := response.derived) is not None and not clear and response.auth is None:
         if (known := derived.get(hasher)) is None:
             known = _scrubbed(hasher, response.data, clear)
-            if isinstance(known, dict) and len(encoded := msgspec.json.encode(known)) <= _KEPT_BYTES_MAX:
+            if isinstance(known, dict) and len(encoded := msgspec.json.encode(known)) <= _CACHED_BYTES_MAX:
                 known = derived[hasher] = Hashed(encoded)
         return known
     data = _scrubbed(hasher, response.data, clear)
@@ -321,12 +323,12 @@ def _scrubbed(hasher: Hasher, data: dict[str, Any] | None, clear: Sequence[str])
 
 
 def _load_stored(stored: StoredJson) -> Any:
-    """Stored data as an object; as its text, for one hash, if it has more values than an entry shows."""
+    """Parse stored data, or return its text for a single hash if it has too many values."""
     return stored.text.decode() if has_many_values(stored.text) else loads(stored.text)
 
 
 def _scrub_unauthenticated(hasher: Hasher, data: dict[str, Any], clear: Sequence[str]) -> Any:
-    """As `_scrubbed`, within the limits for a request without a valid token."""
+    """Like `_scrubbed`, with the limits for a request without a valid token."""
     if not UNAUTHENTICATED.covers(data):
         return hasher.scrub(data, UNAUTHENTICATED)
     short = [name for name in clear if len(dumps(data.get(name))) <= _UNAUTHENTICATED_CLEAR_CHARS_MAX]
@@ -334,15 +336,15 @@ def _scrub_unauthenticated(hasher: Hasher, data: dict[str, Any], clear: Sequence
 
 
 def _wrapping(hasher: Hasher, response: Response) -> Any:
-    """What is reported of a wrapped answer, with the token and the accessors hashed."""
+    """Return a response's `wrap_info` with the token and the accessors hashed."""
     if response.wrap_info is None:
         return None
-    hidden = ("token", "accessor", "wrapped_accessor")
-    return {name: hasher.hash(value) if name in hidden else value for name, value in response.wrap_info.items()}
+    sensitive = ("token", "accessor", "wrapped_accessor")
+    return {name: hasher.hash(value) if name in sensitive else value for name, value in response.wrap_info.items()}
 
 
 def serial_number(certificate: str) -> str:
-    """That of a certificate in PEM, as an entry shows it."""
+    """Return the serial number of a PEM certificate, as an entry shows it."""
     try:
         return str(x509.load_pem_x509_certificate(certificate.encode()).serial_number)
     except ValueError:

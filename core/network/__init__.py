@@ -1,1 +1,1 @@
-"""Network rules: from which addresses the paths of a namespace may be used."""
+"""Network rules: IP allowlists for the paths of a namespace."""

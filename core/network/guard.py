@@ -1,8 +1,7 @@
-"""Network rules on the request path: asked in the request's own transaction, before its token.
+"""Enforces network rules, in the request's own transaction and before authentication.
 
-So a rule that was set holds for every request that begins after it, on every node, and a write has the rules that let
-it in among its preconditions. While access is open (break-glass), rules refuse nothing and are reported as staged ones
-are.
+A new rule therefore applies to every later request on every node, and the rules are preconditions of a write. During
+break-glass access, rules deny nothing and are reported like staged rules.
 """
 
 from __future__ import annotations
@@ -27,13 +26,13 @@ MOUNT = "sys/network-rules/"
 BREAK_GLASS = "break-glass"
 
 RefusalListener = Callable[[str, str, str], None]
-"""Called with the rule's name, the id of its namespace, and "enforced", "staged" or "open" (break-glass)."""
+"""Called with the rule's name, its namespace ID, and "enforced", "staged" or "open" (break-glass)."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 def rules_path(scope: Scope) -> str:
-    """Where a namespace's rules are."""
+    """Return the storage path of a namespace's network rules."""
     return f"{scope.shared(NETWORK_NAME)}/{RULES_NAME}"
 
 
@@ -42,7 +41,7 @@ def _compiled(record: bytes | None) -> Compiled | None:
 
 
 class NetworkGuard:
-    """See the module. on_refused: for metrics. event: called with what is to be audited."""
+    """Checks requests against the network rules. on_refused: for metrics. event: records an audit event."""
 
     def __init__(
         self,
@@ -59,19 +58,19 @@ class NetworkGuard:
 
     @property
     def open_until(self) -> float:
-        """Until when access is open, in Unix time, as far as this node has seen; 0 while it is not."""
-        self._watch(self._open, self._runtime.now())
+        """The Unix time at which break-glass access ends, as far as this node knows; 0 if it is not active."""
+        self._track_break_glass(self._open, self._runtime.now())
         return 0.0 if self._open is None else float(self._open.until)
 
     async def check(self, call: Call, txn: Transaction, namespaces: Namespaces) -> None:
-        """Raises PermissionDenied when a rule refuses the request's address."""
+        """Raise PermissionDenied if an enforced rule denies the request's address."""
         place, now = call.place, self._runtime.now()
         refused: tuple[str, Scope] | None = None
         staged: tuple[str, Scope, tuple[str, ...]] | None = None
         for scope in namespaces.from_root(place.scope):
             rules = await txn.parsed(rules_path(scope), _compiled)
             if scope.is_root:
-                self._watch(None if rules is None else rules.break_glass, now)
+                self._track_break_glass(None if rules is None else rules.break_glass, now)
             call.guarded |= rules is not None
             if not rules:
                 continue
@@ -80,16 +79,16 @@ class NetworkGuard:
             if (name := rules.refusing(path, address)) is not None:
                 refused = name, scope
                 break
-            if staged is None and (found := rules.would_refuse(path, address)) is not None:
-                staged = found[0], scope, found[1]
+            if staged is None and (matched := rules.would_refuse(path, address)) is not None:
+                staged = matched[0], scope, matched[1]
         if refused is not None:
             self._refuse(call, *refused, now)
         elif staged is not None:
-            name, scope, texts = staged
-            self._note(call, name, scope, texts, "staged", now)
+            name, scope, cidrs = staged
+            self._note(call, name, scope, cidrs, "staged", now)
 
     def forget(self) -> None:
-        """Drop what was counted."""
+        """Clear the report."""
         self.report.forget()
 
     def _refuse(self, call: Call, name: str, scope: Scope, now: datetime) -> None:
@@ -97,11 +96,11 @@ class NetworkGuard:
             self._note(call, name, scope, "open", "open", now)
             return
         if call.place.scope.is_root and call.place.path == MOUNT + BREAK_GLASS:
-            return  # its handler asks for a token that share holders made a moment ago
+            return  # its handler requires a newly generated root token
         self._note(call, name, scope, "enforced", "enforced", now)
         raise PermissionDenied(
-            "permission denied: the network rules do not let this address use this path. Ask from an address that they"
-            " allow, or see 'Clients are cut off' in the operations manual"
+            "permission denied: the network rules do not allow this address to use this path. Send the"
+            " request from an allowed address, or see 'Clients are cut off' in the operations manual"
         )
 
     def _note(self, call: Call, name: str, scope: Scope, what: object, mode: str, now: datetime) -> None:
@@ -114,11 +113,11 @@ class NetworkGuard:
         first = self.report.note(scope.id, name, what, address, now, staged=mode != "enforced")
         if self._on_refused is not None:
             self._on_refused(name, scope.id, mode)
-        if first:  # the report and the metrics have the others
+        if first:  # later denials appear only in the report and the metrics
             log.warning("network_rule_refuses", rule=name, namespace=scope.id, mode=mode)
 
-    def _watch(self, stored: BreakGlass | None, now: datetime) -> None:
-        """Record when access is opened and when that ends."""
+    def _track_break_glass(self, stored: BreakGlass | None, now: datetime) -> None:
+        """Log and audit the start and the end of break-glass access."""
         active = stored if stored is not None and stored.until > now.timestamp() else None
         if active == self._open:
             return

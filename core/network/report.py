@@ -1,4 +1,4 @@
-"""What one node refused, or would have: by rule, in bounded memory. Pure: time comes in."""
+"""One node's counts of actual and staged denials, per rule and in bounded memory."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from holdfast.core.network.rules import Address
 from holdfast.core.plugin.times import rfc3339
 
 ENTRIES_MAX = 4096
-"""How many rules are reported, over all namespaces."""
+"""The maximum number of rules in the report, across all namespaces."""
 
 NETWORKS_MAX = 32
-"""How many networks of clients are reported for each rule; what comes from others is counted together."""
+"""The maximum number of client networks reported per rule. Further networks share one counter."""
 
 _BITS = {4: 24, 6: 48}
 
@@ -30,7 +30,9 @@ class _Entry:
 
 
 class Report:
-    """See the module. Kept until the node stops or is sealed, for as long as a rule's staged list stays the same."""
+    """The denial report. It resets when the node stops or is sealed, and a rule's entry resets when its staged list
+    changes.
+    """
 
     def __init__(self) -> None:
         self._entries: dict[tuple[str, str, bool], _Entry] = {}
@@ -39,8 +41,10 @@ class Report:
     def note(
         self, namespace: str, rule: str, what: object, address: Address | None, now: datetime, *, staged: bool
     ) -> bool:
-        """Count a refusal. namespace: its id. what: the list that refused; another list begins from nothing.
-        Returns whether it is the first."""
+        """Count a denial and return whether it is the first.
+
+        namespace: the namespace ID. what: identifies the denying list; a different list resets the count.
+        """
         key = namespace, rule, staged
         entry = self._entries.get(key)
         if entry is None or entry.what != what:
@@ -58,7 +62,7 @@ class Report:
         return entry.count == 1
 
     def shown(self, namespace: str) -> list[dict[str, Any]]:
-        """What is reported of a namespace."""
+        """Return the report for a namespace."""
         return [
             {
                 "rule": rule,
@@ -74,7 +78,7 @@ class Report:
         ]
 
     def forget(self) -> None:
-        """Begin from nothing."""
+        """Clear the report."""
         self._entries.clear()
 
     def __len__(self) -> int:

@@ -1,9 +1,8 @@
-"""The network rules of one namespace as stored, and what they say of an address. Pure.
+"""The stored network rules of a namespace, and their evaluation.
 
-One record, `<scope>/network/rules`. A rule is of a path, as quotas are (see `quotas/rules.py`), and lists the networks
-that may use it. It may hold two lists: `allowed`, which is in force, and `staged`, of which is only reported what it
-would have refused. One rule of a namespace decides, the most specific; the rules of the namespaces above hold as well.
-The root's record also holds until when access was opened (break-glass).
+They are one record, `<scope>/network/rules`. A rule has a path, like a quota (see `quotas/rules.py`), and up to two
+CIDR lists: `allowed` is enforced, and `staged` only reports what it would deny. The most specific rule of a namespace
+applies, as do the rules of its ancestors. The root's record also holds the break-glass state.
 """
 
 from __future__ import annotations
@@ -18,18 +17,17 @@ from holdfast.core.quotas.rules import Rules
 from holdfast.storage.decoding import FORMAT, decode_record
 
 RULES_MAX = 500
-"""How many rules a namespace may have."""
+"""The maximum number of rules per namespace."""
 
 NETWORKS_MAX = 512
-"""How many networks a list may hold."""
+"""The maximum number of CIDR blocks in a list."""
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 class NetworkRule(msgspec.Struct, frozen=True, kw_only=True):
-    """allowed: the networks that are let in; None while the rule is not in force. staged: those that would be, were it
-    in force as it is staged; None when nothing is staged."""
+    """A network rule. allowed: the enforced CIDRs; None if it is only staged. staged: the proposed CIDRs, or None."""
 
     path: str = ""
     allowed: tuple[str, ...] | None = None
@@ -38,7 +36,7 @@ class NetworkRule(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BreakGlass(msgspec.Struct, frozen=True, kw_only=True):
-    """Access is open, whatever rules say. opened, until: Unix time in seconds. reason: for people."""
+    """A suspension of all network rules. opened, until: Unix time in seconds. reason: the operator's explanation."""
 
     opened: int
     until: int
@@ -46,24 +44,24 @@ class BreakGlass(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NetworkRules(msgspec.Struct, frozen=True, kw_only=True):
-    """All rules of a namespace, by name."""
+    """All network rules of a namespace, by name."""
 
     format: int = FORMAT
     rules: dict[str, NetworkRule] = {}
     break_glass: BreakGlass | None = None
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Return the stored form."""
         return msgspec.msgpack.encode(self)
 
     @classmethod
     def decode(cls, record: bytes | None) -> NetworkRules:
-        """The rules in a record; none without one. Raises Corruption."""
-        return decode_record(record, cls, "the record of network rules") or cls()
+        """Decode the rules; a missing record means none. Raises Corruption."""
+        return decode_record(record, cls, "the network rule record") or cls()
 
 
 class List(NamedTuple):
-    """One list of a rule, as it decides. staged: the texts of the list when it is a staged one."""
+    """A rule's parsed CIDR list. staged: the original strings, if it is a staged list."""
 
     path: str
     networks: tuple[Network, ...]
@@ -71,48 +69,48 @@ class List(NamedTuple):
     role: str = ""
 
     def allows(self, address: Address | None) -> bool:
-        """Whether an address may pass. One that is not known may not."""
+        """Return whether the list contains an address. An unknown address is denied."""
         return address is not None and any(address in network for network in self.networks)
 
 
 class Compiled:
-    """The rules of a namespace, ready to decide."""
+    """The compiled network rules of a namespace."""
 
     def __init__(self, stored: NetworkRules) -> None:
-        in_force = [(name, rule, rule.allowed) for name, rule in stored.rules.items()]
-        self._in_force: Rules[List] = Rules(
-            (name, List(rule.path, parsed(texts))) for name, rule, texts in in_force if texts is not None
+        enforced = [(name, rule, rule.allowed) for name, rule in stored.rules.items()]
+        self._enforced: Rules[List] = Rules(
+            (name, List(rule.path, parsed(cidrs))) for name, rule, cidrs in enforced if cidrs is not None
         )
-        to_be = [(name, rule, rule.allowed if rule.staged is None else rule.staged) for name, rule, _ in in_force]
-        self._to_be: Rules[List] = Rules(
-            (name, List(rule.path, parsed(texts), rule.staged)) for name, rule, texts in to_be if texts is not None
+        proposed = [(name, rule, rule.allowed if rule.staged is None else rule.staged) for name, rule, _ in enforced]
+        self._proposed: Rules[List] = Rules(
+            (name, List(rule.path, parsed(cidrs), rule.staged)) for name, rule, cidrs in proposed if cidrs is not None
         )
         self._staging = any(rule.staged is not None for rule in stored.rules.values())
         self.break_glass = stored.break_glass
 
     def __bool__(self) -> bool:
-        return bool(self._to_be)
+        return bool(self._proposed)
 
     def refusing(self, path: str, address: Address | None) -> str | None:
-        """The name of the rule in force that refuses an address a path."""
-        found = self._in_force.deciding(path)
-        return None if found is None or found[1].allows(address) else found[0]
+        """Return the name of the enforced rule that denies an address access to a path, or None."""
+        matched = self._enforced.deciding(path)
+        return None if matched is None or matched[1].allows(address) else matched[0]
 
     def would_refuse(self, path: str, address: Address | None) -> tuple[str, tuple[str, ...]] | None:
-        """The name of the rule, and its staged list, that would refuse it were the staged lists in force."""
-        found = self._to_be.deciding(path) if self._staging else None
-        if found is None or found[1].staged is None or found[1].allows(address):
+        """Return the name and staged list of the rule that would deny the access if all staged lists were enforced."""
+        matched = self._proposed.deciding(path) if self._staging else None
+        if matched is None or matched[1].staged is None or matched[1].allows(address):
             return None
-        return found[0], found[1].staged
+        return matched[0], matched[1].staged
 
 
-def parsed(texts: Sequence[str]) -> tuple[Network, ...]:
-    """Networks out of their stored texts."""
-    return tuple(ipaddress.ip_network(text) for text in texts)
+def parsed(cidrs: Sequence[str]) -> tuple[Network, ...]:
+    """Parse stored CIDR strings."""
+    return tuple(ipaddress.ip_network(text) for text in cidrs)
 
 
 def address_of(remote_address: str) -> Address | None:
-    """The address in "host:port" or "[IPv6]:port"; None when there is none."""
+    """Return the IP address in "host:port" or "[IPv6]:port", or None."""
     try:
         address = ipaddress.ip_address((remote_address.rpartition(":")[0] or remote_address).strip("[]"))
     except ValueError:

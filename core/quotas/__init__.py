@@ -1,1 +1,1 @@
-"""Quotas: how many requests a client, a path or a namespace may make."""
+"""Resource quotas: rate limits and lease count limits."""

@@ -1,4 +1,4 @@
-"""`sys/quotas`: the quotas of a namespace. The paths and members are Vault's."""
+"""`sys/quotas`: a namespace's rate limit and lease count quotas, with Vault's paths and parameters."""
 
 from __future__ import annotations
 
@@ -23,106 +23,110 @@ from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgu
 RATE_MAX = 1_000_000_000.0
 
 SEGMENTS_MAX = 64
-"""How many names the path of a lease quota may have: more would not fit into the key of a lease."""
+"""The maximum number of segments in a lease quota's path. More would not fit in a lease's key."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Rate(Field):
-    """A number over 0, or one in a string."""
+    """A positive number, or a string that contains one."""
 
     kind: ClassVar[str] = "number"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a float."""
         try:
             rate = float(value) if isinstance(value, str | int | float) and not isinstance(value, bool) else math.nan
         except (ValueError, OverflowError):
             rate = math.nan
         if not 0.0 < rate <= RATE_MAX:
-            raise InvalidArgument(f"{name} must be a number over 0 and at most {RATE_MAX:.0f}", field=name)
+            raise InvalidArgument(f"{name} must be a number greater than 0 and at most {RATE_MAX:.0f}", field=name)
         return rate
 
     def schema(self) -> dict[str, Any]:
         return {"type": ["number", "string"], "exclusiveMinimum": 0, "maximum": RATE_MAX}
 
 
-_NAME = {"name": "The quota's name."}
+_NAME = {"name": "Name of the quota."}
 
-_WHERE: Mapping[str, Field] = {
-    "path": PathPattern('What it is of: "" for everything, a mount, a namespace or a path, also with "*" at its end.'),
-    "role": Text("Only logins under this role, of an auth method at `path`."),
-    "name": Text("The quota's name, as in the path."),
-    "type": Text("The kind, as in the path."),
+_TARGET: Mapping[str, Field] = {
+    "path": PathPattern(
+        'Mount, namespace or path that the quota applies to, optionally ending in "*". Empty for everything.'
+    ),
+    "role": Text("Apply the quota only to logins with this role, on the auth method at `path`."),
+    "name": Text("Name of the quota. Accepted for compatibility; the name in the path is used."),
+    "type": Text("Type of the quota. Accepted for compatibility; the type in the path is used."),
 }
 
 _RATE: Mapping[str, Field] = {
-    **_WHERE,
-    "rate": Rate("How many requests in an interval.", required=True),
-    "interval": Duration("The interval.", default=1),
-    "block_interval": Duration("How long a client that was refused stays refused; 0 for not.", default=0),
+    **_TARGET,
+    "rate": Rate("Maximum number of requests per interval.", required=True),
+    "interval": Duration("Interval over which the rate is enforced.", default=1),
+    "block_interval": Duration(
+        "How long a client is blocked after it exceeds the limit; 0 to disable blocking.", default=0
+    ),
     "group_by": Text(
-        '"ip" to count each client address by itself, "none" to count all together.',
+        '"ip" for a separate limit per client address, or "none" for one limit shared by all clients.',
         default="ip",
         choices=("ip", "none"),
     ),
 }
 
 _COUNT: Mapping[str, Field] = {
-    "path": PathPattern('What it is of: "" for everything, a mount, a namespace, or a path below one.'),
-    "max_leases": Integer("How many leases may live at once.", minimum=1, required=True),
-    "name": _WHERE["name"],
-    "type": _WHERE["type"],
+    "path": PathPattern("Mount, namespace or path that the quota applies to. Empty for everything."),
+    "max_leases": Integer("Maximum number of concurrent leases.", minimum=1, required=True),
+    "name": _TARGET["name"],
+    "type": _TARGET["type"],
 }
 
 _CONFIG: Mapping[str, Field] = {
-    "rate_limit_exempt_paths": PathPatterns("Paths on which no rate is limited.", default=None),
-    "enable_rate_limit_audit_logging": Boolean("Whether refusals are audited."),
-    "enable_rate_limit_response_headers": Boolean("Whether a refusal states the limit and when it resets."),
+    "rate_limit_exempt_paths": PathPatterns("Paths that are exempt from rate limits.", default=None),
+    "enable_rate_limit_audit_logging": Boolean("Record rate-limited requests in the audit log."),
+    "enable_rate_limit_response_headers": Boolean(
+        "Include the limit and its reset time in the headers of rate-limited responses."
+    ),
 }
 
 
 def quota_mounts(lease_quotas: LeaseQuotas) -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`, in every namespace."""
+    """Return the system mounts to add to the router, for every namespace."""
     return [SystemMount("sys/quotas/", QuotasEngine(lease_quotas.living), lambda scope: scope.shared(QUOTAS_NAME))]
 
 
 class QuotasEngine:
-    """See the module. living: how many leases live under a lease quota, by its namespace and name."""
+    """Serves `sys/quotas`. living: returns the number of leases under a lease quota, given its namespace and name."""
 
     type = "quotas"
-    help = "How many requests may come, and how many leases may live, by path."
+    help = "Rate limit quotas and lease count quotas."
 
     def __init__(self, living: Callable[[Scope, str], Awaitable[int]]) -> None:
         self._living = living
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             PathSpec(
                 "config",
                 {
-                    Operation.READ: OperationSpec(_read_config, "Read what holds for all rate limits."),
-                    Operation.UPDATE: OperationSpec(_write_config, "Change it.", _CONFIG),
+                    Operation.READ: OperationSpec(_read_config, "Read the rate limit configuration."),
+                    Operation.UPDATE: OperationSpec(_write_config, "Update the rate limit configuration.", _CONFIG),
                 },
-                "What holds for all rate limits of the namespace.",
+                "The settings shared by all rate limit quotas of the namespace.",
             ),
-            *_paths("rate-limit", "rate limit", _RATE, _write_rate, "rate_limits", _shown_rate),
-            *_paths("lease-count", "lease count", _COUNT, _write_count, "lease_counts", self._shown_count),
+            *_paths("rate-limit", "rate limit", _RATE, _write_rate, "rate_limits", _rate_to_response),
+            *_paths("lease-count", "lease count", _COUNT, _write_count, "lease_counts", self._count_to_response),
         )
 
-    async def _shown_count(self, ctx: HandlerContext, quota: LeaseCount) -> dict[str, Any]:
+    async def _count_to_response(self, ctx: HandlerContext, quota: LeaseCount) -> dict[str, Any]:
         living = await self._living(ctx.scope, ctx.fields["name"])
         return {"path": quota.path, "max_leases": quota.max_leases, "counter": living}
 
 
 def _paths(
-    kind: str, what: str, members: Mapping[str, Field], write: Any, table: str, shown: Any
+    kind: str, what: str, parameters: Mapping[str, Field], write: Any, table: str, to_response: Any
 ) -> Sequence[PathSpec]:
     async def read(ctx: HandlerContext, view: StorageView) -> Response:
         found = getattr(await _quotas(view), table).get(ctx.fields["name"])
         if found is None:
             raise _not_found()
-        return Response(data={"name": ctx.fields["name"], "type": kind, **await shown(ctx, found)})
+        return Response(data={"name": ctx.fields["name"], "type": kind, **await to_response(ctx, found)})
 
     async def exists(ctx: HandlerContext, view: StorageView) -> bool:
         return ctx.fields["name"] in getattr(await _quotas(view), table)
@@ -130,13 +134,13 @@ def _paths(
     async def list_(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
         names = sorted(getattr(await _quotas(view), table))
         if not names:
-            raise NotFound(f"no {what} is set")
+            raise NotFound(f"no {what} quota is set")
         return Response(data={"keys": names})
 
     async def delete(ctx: HandlerContext, view: StorageView) -> Response:
         quotas = await _quotas(view)
-        kept = {name: quota for name, quota in getattr(quotas, table).items() if name != ctx.fields["name"]}
-        view.put(RULES_NAME, msgspec.structs.replace(quotas, **{table: kept}).encode())
+        remaining = {name: quota for name, quota in getattr(quotas, table).items() if name != ctx.fields["name"]}
+        view.put(RULES_NAME, msgspec.structs.replace(quotas, **{table: remaining}).encode())
         return Response()
 
     return (
@@ -145,8 +149,8 @@ def _paths(
             f"{kind}/{{name}}",
             {
                 Operation.READ: OperationSpec(read, f"Read a {what} quota."),
-                Operation.UPDATE: OperationSpec(write, f"Make or replace a {what} quota.", members),
-                Operation.DELETE: OperationSpec(delete, f"Remove a {what} quota."),
+                Operation.UPDATE: OperationSpec(write, f"Create or replace a {what} quota.", parameters),
+                Operation.DELETE: OperationSpec(delete, f"Delete a {what} quota."),
             },
             f"A {what} quota.",
             captures=_NAME,
@@ -172,28 +176,30 @@ async def _write_rate(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _write_count(ctx: HandlerContext, view: StorageView) -> Response:
-    path, most = ctx.data["path"], ctx.data["max_leases"]
+    path, max_leases = ctx.data["path"], ctx.data["max_leases"]
     if path.endswith("*") or path.count("/") > SEGMENTS_MAX:
         raise InvalidArgument(
-            f'a lease quota is of whole names, at most {SEGMENTS_MAX} of them: leave out the "*"', field="path"
+            f'the path of a lease count quota must have at most {SEGMENTS_MAX} whole segments and no "*"', field="path"
         )
     if f"{path}/".startswith(AUTH_PREFIX):
-        raise InvalidArgument("tokens have no leases: limit the rate of logins, by sys/quotas/rate-limit", field="path")
+        raise InvalidArgument(
+            "tokens have no leases: limit the rate of logins with sys/quotas/rate-limit instead", field="path"
+        )
     quotas = await _quotas(view)
-    counts = _with(quotas.lease_counts, ctx.fields["name"], LeaseCount(path=path, max_leases=most))
+    counts = _with(quotas.lease_counts, ctx.fields["name"], LeaseCount(path=path, max_leases=max_leases))
     view.put(RULES_NAME, msgspec.structs.replace(quotas, lease_counts=counts).encode())
     return Response()
 
 
 def _with(quotas: Mapping[str, R], name: str, quota: R) -> dict[str, R]:
-    """The quotas with one made or replaced. Raises AlreadyExists, FailedPrecondition."""
+    """Return the quotas with one added or replaced. Raises AlreadyExists, FailedPrecondition or InvalidArgument."""
     same = (quota.path.removesuffix("/"), quota.role.lower())
     if any((q.path.removesuffix("/"), q.role.lower()) == same for other, q in quotas.items() if other != name):
-        raise AlreadyExists("another quota of this kind is of the same path and role: change that one, or remove it")
+        raise AlreadyExists("another quota of this type has the same path and role: update or delete that quota")
     if name not in quotas and len(quotas) >= RULES_MAX:
-        raise FailedPrecondition(f"{RULES_MAX} quotas are set, the most allowed: remove one first")
+        raise FailedPrecondition(f"the limit of {RULES_MAX} quotas is reached: delete one first")
     if len(name.encode()) > 128 or not name.isprintable():
-        raise InvalidArgument("a quota's name is at most 128 bytes of printable characters", field="name")
+        raise InvalidArgument("a quota name must be at most 128 bytes of printable characters", field="name")
     return {**quotas, name: quota}
 
 
@@ -224,7 +230,7 @@ async def _quotas(view: StorageView) -> Quotas:
     return Quotas.decode(await view.get(RULES_NAME))
 
 
-async def _shown_rate(ctx: HandlerContext, limit: RateLimit) -> dict[str, Any]:  # noqa: ARG001
+async def _rate_to_response(ctx: HandlerContext, limit: RateLimit) -> dict[str, Any]:  # noqa: ARG001
     return {
         "path": limit.path,
         "role": limit.role,
@@ -236,4 +242,4 @@ async def _shown_rate(ctx: HandlerContext, limit: RateLimit) -> dict[str, Any]: 
 
 
 def _not_found() -> NotFound:
-    return NotFound("there is no quota of this name: list them")
+    return NotFound("no such quota: list the quotas to see their names")

@@ -1,7 +1,8 @@
-"""How many leases live at most, place by place, without knowing when they end. Pure.
+"""Upper bounds on the number of leases under each quota, maintained without tracking expirations.
 
-A tally is what a count of the stored leases found, with all that were given since the count began or under way then.
-What has ended since is among them: a tally may be too high and is never too low. The next count makes it exact.
+A tally is the result of the last count of stored leases, plus all leases that were in flight when it began or were
+issued since. It may be too high, because it includes leases that have ended, but never too low. The next count corrects
+it.
 """
 
 from __future__ import annotations
@@ -10,19 +11,21 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 TALLIES_MAX = 10_000
-"""How many are kept. At the bound all are forgotten, and made anew when they are asked for."""
+"""The maximum number of tallies. At the limit all are dropped and recomputed on demand."""
 
 
 class Place(NamedTuple):
-    """What a quota is of: the leases of a namespace whose paths begin with `path` and with none of `without`, all in
-    whole segments. namespace: its path from the root."""
+    """The leases that a quota covers: those of a namespace under `path` and not under any path in `without`.
+
+    Paths match in whole segments. namespace: its full path.
+    """
 
     namespace: str
     path: str
     without: frozenset[str]
 
     def holds(self, path: str) -> bool:
-        """Whether a lease that is given at a path, from the root, is one of these."""
+        """Return whether a lease issued at this full path is covered."""
         if not path.startswith(self.namespace):
             return False
         place = path[len(self.namespace) :]
@@ -34,8 +37,12 @@ class Place(NamedTuple):
 
 
 class _Tally:
-    """At most `given` and `counted` together live. given: how many were let in and not known to have failed. counted:
-    what the last count says beyond those; None before the first. again_at_s: when the next may begin."""
+    """An upper bound of `given + counted` leases.
+
+    given: the leases admitted and not known to have failed.
+    counted: the last count's result, minus `given` at its start; None before the first count.
+    again_at_s: the earliest time for the next count.
+    """
 
     __slots__ = ("again_at_s", "counted", "given")
 
@@ -46,8 +53,10 @@ class _Tally:
 
 
 class LeaseReservation:
-    """A request that is to be given a lease at a path, from the root. refused_by: the name of the quota that refused
-    it last, and the id of its namespace."""
+    """A request's reservation for a lease at a full path.
+
+    refused_by: the name and namespace ID of the quota that last rejected it.
+    """
 
     __slots__ = ("path", "refused_by", "tallies")
 
@@ -58,64 +67,68 @@ class LeaseReservation:
 
 
 class Count(NamedTuple):
-    """A count that has begun. before: what its tally had been given by then, without what was under way."""
+    """A count in progress. before: the tally's `given` at its start, excluding reservations in flight."""
 
     tally: _Tally
     before: int
 
 
 class LeaseCounts:
-    """See the module."""
+    """The tallies of all quotas, and the reservations in flight."""
 
     def __init__(self) -> None:
         self._tallies: dict[Place, _Tally] = {}
-        self._under_way: set[LeaseReservation] = set()
+        self._in_flight: set[LeaseReservation] = set()
 
-    def take(self, reservation: LeaseReservation, asked: Sequence[tuple[Place, int]]) -> Place | None:
-        """Have a lease given where so many may live, in all places or in none: then one that has no room, or was not
-        counted yet. May be called again for the same lease, which is tallied once."""
-        tallies = [self._tally(place) for place, _ in asked]
+    def take(self, reservation: LeaseReservation, limits: Sequence[tuple[Place, int]]) -> Place | None:
+        """Reserve a lease under all given limits or under none. Idempotent for the same reservation.
+
+        Return None on success, and otherwise a place that is full or has not been counted yet.
+        """
+        tallies = [self._tally(place) for place, _ in limits]
         new = [tally for tally in tallies if tally not in reservation.tallies]
-        for tally, (place, most) in zip(tallies, asked, strict=True):
-            if tally in new and (tally.counted is None or tally.given + tally.counted >= most):
+        for tally, (place, maximum) in zip(tallies, limits, strict=True):
+            if tally in new and (tally.counted is None or tally.given + tally.counted >= maximum):
                 return place
         for tally in new:
             tally.given += 1
         reservation.tallies += new
-        self._under_way.add(reservation)
+        self._in_flight.add(reservation)
         return None
 
     def ended(self, reservation: LeaseReservation, *, given: bool) -> None:
-        """The request is over. given: whether the lease was given, or may have been."""
-        self._under_way.discard(reservation)
+        """Finish a reservation. given: whether the lease was, or may have been, issued."""
+        self._in_flight.discard(reservation)
         if not given:
             for tally in reservation.tallies:
                 tally.given -= 1
         reservation.tallies = []
 
     def wait_s(self, place: Place, now: float) -> float:
-        """How long until a place may be counted again; 0 when it may. now: monotonic seconds."""
+        """Return the seconds until a place may be counted again. now: monotonic seconds."""
         return max(0.0, self._tally(place).again_at_s - now)
 
     def begin(self, place: Place) -> Count:
-        """Call this, then count the stored leases of a place, then `finish`. The count need not see one moment: it may
-        or may not see what is given or ends while it goes on."""
-        tally, under_way = self._tally(place), 0
-        for reservation in self._under_way:
+        """Begin a count. The caller then counts the stored leases and calls `finish`.
+
+        The count need not be a snapshot: it may or may not include leases that are issued or end meanwhile.
+        """
+        tally, in_flight = self._tally(place), 0
+        for reservation in self._in_flight:
             if not place.holds(reservation.path):
                 continue
-            under_way += 1
-            if tally not in reservation.tallies:  # it was let in before there was this tally
+            in_flight += 1
+            if tally not in reservation.tallies:  # admitted before this tally existed
                 reservation.tallies.append(tally)
-        return Count(tally, tally.given - under_way)
+        return Count(tally, tally.given - in_flight)
 
     def finish(self, count: Count, leases: int, *, again_at_s: float) -> None:
-        """What a count found. again_at_s: when the next may begin."""
+        """Store the result of a count. again_at_s: the earliest time for the next count."""
         count.tally.counted = leases - count.before
         count.tally.again_at_s = again_at_s
 
     def forget(self) -> None:
-        """Drop all that was counted. What is under way is remembered."""
+        """Drop all tallies. Reservations in flight are retained."""
         self._tallies.clear()
 
     def _tally(self, place: Place) -> _Tally:

@@ -1,8 +1,7 @@
-"""Lease quotas: how many leases may live in a place at once. The leader decides, when a lease is about to be given.
+"""Lease count quotas, enforced by the leader just before a lease is issued.
 
-It keeps a tally of each place that is under a quota (`lease_counts.py`) and counts the stored leases only when a tally
-has reached the maximum: so a lease costs nothing before that, and the state holds no counter that every lease would
-meet.
+The leader keeps a tally per quota (`lease_counts.py`) and counts the stored leases only when a tally reaches its
+maximum. Until then a lease costs nothing extra, and there is no stored counter on which all leases would conflict.
 """
 
 from __future__ import annotations
@@ -25,23 +24,26 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
 PAUSE_S = 1.0
-"""A place is counted at most so often, in seconds."""
+"""The minimum interval between counts for one quota, in seconds."""
 
 REST = 10
-"""And only when so many times as long has passed as the count before took."""
+"""The interval is also at least this multiple of the previous count's duration."""
 
 PAGE = 500
-"""How many leases are counted without giving others a turn. Then these have as much time as that took."""
+"""The number of leases counted between pauses. Each pause lasts as long as the page took."""
 
 SETTLE_S = 10.0
 
 _AFTER = b"\xff"
-"""Sorts after the rest of every key below a key."""
+"""A suffix that sorts after all keys with the same prefix."""
 
 
 class LeaseQuotas:
-    """See the module. barrier: the open barrier; raises Sealed. on_refused: called with the name of the quota that
-    refused a lease, and the id of its namespace."""
+    """Enforces lease count quotas.
+
+    barrier: returns the open barrier; raises Sealed.
+    on_refused: called with the name and namespace ID of the quota that rejected a lease.
+    """
 
     def __init__(
         self,
@@ -64,61 +66,64 @@ class LeaseQuotas:
         self._one_count, self._one_reading = asyncio.Lock(), asyncio.Lock()
 
     async def admit(self, reservation: LeaseReservation, scope: Scope) -> None:
-        """Let a lease be given, or not: report how that `ended`. May be called again for the same lease.
-        scope: the namespace of the request. Raises Overloaded, with the time before which it will be refused again;
-        and NotLeader."""
-        asked = await self._asked(reservation.path, scope)
+        """Reserve a lease under the quotas; report the result with `ended`. Idempotent for the same reservation.
+
+        scope: the request's namespace. Raises NotLeader, and Overloaded with the time until the next count.
+        """
+        quotas = await self._applicable(reservation.path, scope)
         while True:
-            if asked:
+            if quotas:
                 self._check_leading()
-            full = self._tallies.take(reservation, [(place, quota.max_leases) for place, _, _, quota in asked])
+            full = self._tallies.take(reservation, [(place, quota.max_leases) for place, _, _, quota in quotas])
             if full is None:
                 reservation.refused_by = None
                 return
             wait_s = self._tallies.wait_s(full, self._runtime.monotonic())
             if wait_s > 0.0:
-                name, of = next((name, of) for place, name, of, _ in asked if place == full)
+                name, of = next((name, of) for place, name, of, _ in quotas if place == full)
                 reservation.refused_by = name, of.id
                 raise Overloaded(
-                    "as many leases live as a lease quota allows: revoke some, wait until some have ended, or ask for a"
+                    "a lease count quota is exhausted: revoke leases, wait for some to expire, or ask for a"
                     " higher quota",
                     retry_after_ms=math.ceil(wait_s * 1000),
                 )
-            await self._counted(full)
+            await self._await_count(full)
 
     def ended(self, reservation: LeaseReservation, *, given: bool, unknown: bool) -> None:
-        """The request that was to be given a lease is over. unknown: it may be given yet."""
+        """Finish a reservation when its request ends. unknown: the write may still commit."""
         self._unknown += unknown
         self._tallies.ended(reservation, given=given or unknown)
         if reservation.refused_by is not None and self._on_refused is not None:
             self._on_refused(*reservation.refused_by)
 
     async def living(self, scope: Scope, name: str) -> int:
-        """How many leases live under a quota, counted in this node's own state."""
+        """Count the leases under a quota in this node's state."""
         async with self._one_reading:
             rules = await self._rules.get(rules_path(scope), self._barrier())
-            return await self._found(rules.place(scope, name))
+            return await self._count_stored(rules.place(scope, name))
 
     def forget(self) -> None:
-        """Drop what was decrypted, and what was counted of a state that may have been replaced."""
+        """Clear the cached rules and the tallies, since the state may have been replaced."""
         self._rules.forget()
         self._namespaces.forget()
         self._tallies.forget()
 
-    async def _asked(self, path: str, scope: Scope) -> list[tuple[Place, str, Scope, LeaseCount]]:
-        """The quotas that a lease is under: one of each namespace from the root on, where there is one."""
+    async def _applicable(self, path: str, scope: Scope) -> list[tuple[Place, str, Scope, LeaseCount]]:
+        """Return the quotas that apply to a lease: at most one per namespace, from the root down."""
         barrier = self._barrier()
         namespaces = await self._namespaces.get(TABLE_PATH, barrier)
-        asked = []
-        for above in namespaces.from_root(scope):
-            rules = await self._rules.get(rules_path(above), barrier)
-            found = rules.deciding(path[len(above.path) :])
-            if found is not None:
-                asked.append((rules.place(above, found[0]), found[0], above, found[1]))
-        return asked
+        quotas = []
+        for ancestor in namespaces.from_root(scope):
+            rules = await self._rules.get(rules_path(ancestor), barrier)
+            result = rules.deciding(path[len(ancestor.path) :])
+            if result is not None:
+                quotas.append((rules.place(ancestor, result[0]), result[0], ancestor, result[1]))
+        return quotas
 
     def _check_leading(self) -> None:
-        """What was counted in an earlier term does not count: others may have given leases since."""
+        """Raise NotLeader unless this node leads. Drop tallies from earlier terms, since other leaders may have issued
+        leases.
+        """
         term = self._consensus.reign()
         if not term:
             raise NotLeader("this node does not lead (any more)", details={"leader_id": self._consensus.leader_id()})
@@ -126,8 +131,8 @@ class LeaseQuotas:
             self._term = term
             self._tallies.forget()
 
-    async def _counted(self, place: Place) -> None:
-        """Have a place counted, once for all who wait for it, and to the end even when they go away."""
+    async def _await_count(self, place: Place) -> None:
+        """Wait for a count. Concurrent callers share it, and it finishes even if they are cancelled."""
         counting = self._counting.get(place)
         if counting is None:
             counting = self._counting[place] = asyncio.create_task(self._count(place), name="lease-count")
@@ -139,48 +144,47 @@ class LeaseQuotas:
             count = self._tallies.begin(place)
             await self._settle()
             began = self._runtime.monotonic()
-            found = await self._found(place)
+            result = await self._count_stored(place)
             now = self._runtime.monotonic()
-            self._tallies.finish(count, found, again_at_s=now + max(PAUSE_S, REST * (now - began)))
+            self._tallies.finish(count, result, again_at_s=now + max(PAUSE_S, REST * (now - began)))
 
     async def _settle(self) -> None:
-        """See to it that every lease is stored, or never will be, whose request ended without knowing: a write that is
-        applied comes after all that were appended before it."""
+        """Resolve all leases with an unknown outcome by committing an empty write, which follows them in the log."""
         unknown = self._unknown
         if unknown == self._settled:
             return
         try:
             await self._consensus.propose(Transaction(self._consensus, self._barrier()).batch(), timeout_s=SETTLE_S)
         except OutcomeUnknown:
-            raise Unavailable("the leases under a quota cannot be counted at the moment: try again") from None
+            raise Unavailable("the leases under a quota cannot be counted right now: retry the request") from None
         self._settled = unknown
 
-    async def _found(self, place: Place) -> int:
-        """Count the stored leases of a place, by their keys alone."""
+    async def _count_stored(self, place: Place) -> int:
+        """Count the stored leases of a place by scanning only their keys."""
         barrier = self._barrier()
-        base = barrier.physical(_stored(place, place.path))
-        found, after = 0, base
-        for stop in [*sorted(barrier.physical(_stored(place, path)) for path in place.without), base + _AFTER]:
+        base = barrier.physical(_storage_prefix(place, place.path))
+        result, after = 0, base
+        for stop in [*sorted(barrier.physical(_storage_prefix(place, path)) for path in place.without), base + _AFTER]:
             if stop > after:
-                found += await self._between(after, stop)
+                result += await self._count_range(after, stop)
                 after = stop + _AFTER
-        return found
+        return result
 
-    async def _between(self, after: bytes, stop: bytes) -> int:
-        found = 0
+    async def _count_range(self, after: bytes, stop: bytes) -> int:
+        result = 0
         while True:
             began = self._runtime.monotonic()
             page = await self._consensus.scan(after, PAGE)
             inside = sum(key < stop for key, _ in page)
-            found += inside
+            result += inside
             if not page or inside < len(page):
-                return found
+                return result
             after = page[-1][0]
             await asyncio.sleep(self._runtime.monotonic() - began)
 
 
 class _Compiled:
-    """The lease quotas of a namespace, from their record."""
+    """The compiled lease count quotas of a namespace."""
 
     def __init__(self, record: bytes | None) -> None:
         self._quotas = Quotas.decode(record).lease_counts
@@ -188,11 +192,11 @@ class _Compiled:
         self._places: dict[str, Place] = {}
 
     def deciding(self, path: str) -> tuple[str, LeaseCount] | None:
-        """The quota that a lease given at a path is under, and its name."""
+        """Return the name and the quota that apply to a lease issued at a path, or None."""
         return self._rules.deciding(path) if self._rules else None
 
     def place(self, scope: Scope, name: str) -> Place:
-        """What a quota is of: all below its path, but for what is under one more specific."""
+        """Return the leases that a quota covers: those under its path, except those under a more specific quota."""
         place = self._places.get(name)
         if place is None:
             path = self._quotas[name].path.removesuffix("/")
@@ -203,6 +207,6 @@ class _Compiled:
         return place
 
 
-def _stored(place: Place, path: str) -> str:
-    """Where the leases are that were given below a path."""
+def _storage_prefix(place: Place, path: str) -> str:
+    """Return the storage prefix of the leases issued under a path."""
     return f"{LEASES_PREFIX}/entry/{place.namespace}{path}".removesuffix("/")

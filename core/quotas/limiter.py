@@ -1,8 +1,8 @@
-"""Rate limits at the way in: asked before a token is looked at, and before a request is forwarded.
+"""Rate limits, applied before authentication and before a request is forwarded.
 
-Each node limits what it receives from clients; what another node forwarded has been counted there. The limits are those
-that the node has applied. In a namespace one limit decides; those of the namespaces above hold as well, so that nobody
-can allow themselves more than they were given. A request takes of all of them or, when one refuses, of none.
+Each node limits the requests that it receives from clients, using its local copy of the quotas; forwarded requests were
+counted by the first node. One quota applies per namespace, and those of ancestor namespaces apply too, so a tenant
+cannot raise its own limit. A request takes a token from all applicable buckets or from none.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from holdfast.storage.transaction import Transaction
 QUOTAS_NAME, RULES_NAME = "quotas", "rules"
 
 _NEVER_LIMITED = ("sys/quotas/", "sys/network-rules/break-glass")
-"""A limit can always be taken back, and share holders can always open access."""
+"""Exempt so that a limit can always be removed and break-glass access always works."""
 
 _LOGIN = re.compile(r"auth/.+?/login(?:/(.+))?")
 
 IPV6_NETWORK_BITS = 64
-"""How much of an IPv6 address stands for a client: one customer commonly has a whole /64."""
+"""The IPv6 prefix length that identifies a client. One customer commonly has a whole /64."""
 
 
 class Refused(NamedTuple):
-    """Why a rate limit refuses a request. audit: whether that is to be recorded."""
+    """A rate limit's rejection. audit: whether to record it in the audit log."""
 
     error: Overloaded
     audit: bool
@@ -47,7 +47,7 @@ class _Compiled(NamedTuple):
 
 
 class RateLimiter:
-    """See the module. on_refused: called with the name of the quota and the id of its namespace."""
+    """Enforces rate limit quotas. on_refused: called with the quota's name and its namespace ID."""
 
     def __init__(
         self,
@@ -62,36 +62,36 @@ class RateLimiter:
 
     @property
     def clients(self) -> int:
-        """How many buckets are in memory."""
+        """The number of token buckets in memory."""
         return len(self._buckets)
 
     async def idle(self, txn: Transaction) -> bool:
-        """Whether there are no limits at all."""
+        """Return True if no rate limit can apply: there are no namespaces and the root has no limits."""
         return not (await stored_namespaces(txn)).by_path and not (await txn.parsed(_ROOT_RULES, _compiled)).limits
 
     async def admit(self, request: Request, txn: Transaction) -> Refused | None:
-        """Count a request, or say why not, with the time after which one more would be let in. txn: for the limits."""
+        """Count a request. Return None if it is allowed, and otherwise the rejection with its retry delay."""
         if await self.idle(txn):
             return None
         namespaces = await stored_namespaces(txn)
         place = namespaces.locate(request.namespace, request.path)
         if place.path.startswith(_NEVER_LIMITED):
             return None
-        asked: list[tuple[Hashable, Limit]] = []
+        buckets: list[tuple[Hashable, Limit]] = []
         names: list[tuple[str, Scope, RateLimit, Config]] = []
         for scope in namespaces.from_root(place.scope):
             rules = await txn.parsed(rules_path(scope), _compiled)
             if not rules.limits:
                 continue
             path = (place.scope.path + place.path)[len(scope.path) :]
-            found = rules.limits.deciding(path, role_of(place.path, request) if rules.limits else "")
-            if found is None or rules.exempt.deciding(path) is not None:
+            matched = rules.limits.deciding(path, role_of(place.path, request) if rules.limits else "")
+            if matched is None or rules.exempt.deciding(path) is not None:
                 continue
-            name, limit = found
+            name, limit = matched
             client = client_of(request.remote_address) if limit.group_by == "ip" else ""
-            asked.append(((scope.id, name, client), Limit(limit.rate, limit.interval_s, limit.block_interval_s)))
+            buckets.append(((scope.id, name, client), Limit(limit.rate, limit.interval_s, limit.block_interval_s)))
             names.append((name, scope, limit, rules.config))
-        if not asked or (refusal := self._buckets.take(asked, self._runtime.monotonic())) is None:
+        if not buckets or (refusal := self._buckets.take(buckets, self._runtime.monotonic())) is None:
             return None
         name, scope, limit, config = names[refusal.place]
         if self._on_refused is not None:
@@ -105,7 +105,7 @@ def _refused(limit: RateLimit, config: Config, wait_s: float) -> Refused:
     if config.headers:
         details = {"limit": f"{limit.rate:g}", "interval_s": str(limit.interval_s), "reset_ms": str(wait_ms)}
     error = Overloaded(
-        f"a rate limit refuses the request: send it again after {wait_ms / 1000:.3g} s, or ask for a higher limit",
+        f"a rate limit quota rejected the request: retry after {wait_ms / 1000:.3g} s, or ask for a higher limit",
         retry_after_ms=wait_ms,
         details=details,
     )
@@ -118,7 +118,7 @@ def _compiled(record: bytes | None) -> _Compiled:
 
 
 def rules_path(scope: Scope) -> str:
-    """Where a namespace's quotas are."""
+    """Return the storage path of a namespace's quotas."""
     return f"{scope.shared(QUOTAS_NAME)}/{RULES_NAME}"
 
 
@@ -126,7 +126,7 @@ _ROOT_RULES = rules_path(ROOT)
 
 
 def client_of(remote_address: str) -> str:
-    """What stands for a client: its IPv4 address, or the network of its IPv6 address."""
+    """Return the key that identifies a client: its IPv4 address or its IPv6 network."""
     host = remote_address.rpartition(":")[0] or remote_address
     try:
         address = ipaddress.ip_address(host.strip("[]"))
@@ -140,7 +140,7 @@ def client_of(remote_address: str) -> str:
 
 
 def role_of(path: str, request: Request) -> str:
-    """The role that a login is under: its member `role`, or the name behind `login/`. Empty for what is no login."""
+    """Return a login's role: the name after `login/` or the `role` parameter. Return "" for other requests."""
     login = _LOGIN.fullmatch(path)
     if login is None or not request.operation.writes:
         return ""

@@ -1,10 +1,11 @@
-"""The quotas of one namespace as stored, and which one decides. Pure.
+"""The stored quotas of a namespace, and the selection of the quota that applies to a request.
 
-One record, `<scope>/quotas/rules`. A quota is of a path: nothing (the namespace and all below it), a path of whole
-segments with all below it (a mount, a namespace in this one, a place in an engine), or one that ends in "*". With a
-role it counts logins under that role only, in upper and lower case alike, since there are auth methods that do not
-distinguish them apart. One quota decides: one with a role before one without, the longer path before the shorter, a
-path before the same with "*".
+They are one record, `<scope>/quotas/rules`. A quota's path is empty (the namespace and its descendants), a prefix of
+whole segments (a mount, a child namespace or a path in an engine), or a prefix that ends in "*". A quota with a role
+counts only logins with that role, ignoring case because some auth methods do.
+
+One quota applies. A quota with a role wins over one without, then the longer path wins, and then a plain path wins over
+the same path with "*".
 """
 
 from __future__ import annotations
@@ -17,12 +18,16 @@ import msgspec
 from holdfast.storage.decoding import FORMAT, decode_record
 
 RULES_MAX = 1000
-"""How many quotas a namespace may have."""
+"""The maximum number of quotas per namespace."""
 
 
 class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
-    """rate: requests in `interval_s` seconds. block_interval_s: how long a client that was refused stays refused.
-    group_by: "ip" counts each client address by itself, "none" all together."""
+    """A rate limit quota.
+
+    rate: requests per `interval_s` seconds.
+    block_interval_s: how long a client is blocked after it exceeds the limit.
+    group_by: "ip" for a limit per client address, "none" for a shared limit.
+    """
 
     path: str = ""
     role: str = ""
@@ -33,20 +38,24 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LeaseCount(msgspec.Struct, frozen=True, kw_only=True):
-    """max_leases: how many may live at once. path: without "*"."""
+    """A lease count quota. max_leases: the maximum number of concurrent leases. path: without "*"."""
 
     path: str = ""
     max_leases: int
 
     @property
     def role(self) -> str:
-        """None: tokens have no leases."""
+        """Always empty, because logins create no leases."""
         return ""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """exempt_paths: paths as quotas have them, on which no rate is limited. audit: whether refusals are audited.
-    headers: whether a refusal states the limit."""
+    """The settings shared by a namespace's rate limits.
+
+    exempt_paths: quota-style paths that are never limited.
+    audit: whether rejections are audited.
+    headers: whether a rejection states the limit.
+    """
 
     exempt_paths: tuple[str, ...] = ()
     audit: bool = False
@@ -54,7 +63,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Quotas(msgspec.Struct, frozen=True, kw_only=True):
-    """All of a namespace, by name."""
+    """All quotas of a namespace, by name."""
 
     format: int = FORMAT
     rate_limits: dict[str, RateLimit] = {}
@@ -62,17 +71,17 @@ class Quotas(msgspec.Struct, frozen=True, kw_only=True):
     config: Config = Config()
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Return the stored form."""
         return msgspec.msgpack.encode(self)
 
     @classmethod
     def decode(cls, record: bytes | None) -> Quotas:
-        """The quotas in a record; none without one. Raises Corruption."""
-        return decode_record(record, cls, "the record of quotas") or cls()
+        """Decode the quotas; a missing record means none. Raises Corruption."""
+        return decode_record(record, cls, "the quota record") or cls()
 
 
 class Rule(Protocol):
-    """What is chosen by its path and role."""
+    """A rule that is selected by path and role."""
 
     @property
     def path(self) -> str: ...
@@ -85,7 +94,7 @@ R = TypeVar("R", bound=Rule)
 
 
 class Rules(Generic[R]):
-    """Quotas, compiled: deciding costs the depth of the path and the number of quotas with "*"."""
+    """Compiled rules. A lookup is linear in the path's depth and in the number of rules with "*"."""
 
     def __init__(self, rules: Iterable[tuple[str, R]]) -> None:
         self._whole: dict[tuple[str, str], tuple[str, R]] = {}
@@ -102,18 +111,18 @@ class Rules(Generic[R]):
         return bool(self._whole or self._globs)
 
     def deciding(self, path: str, role: str = "") -> tuple[str, R] | None:
-        """The name of the quota that decides, and the quota; None when there is none."""
+        """Return the name of the rule that applies and the rule, or None."""
         path = path.removesuffix("/")
-        if role and self._roles and (found := self._deciding(path, role.lower())):
-            return found
+        if role and self._roles and (matched := self._deciding(path, role.lower())):
+            return matched
         return self._deciding(path, "")
 
     def _deciding(self, path: str, role: str) -> tuple[str, R] | None:
-        place, length = path, -1
-        while (whole := self._whole.get((place, role))) is None and place:
-            place = place.rpartition("/")[0]
+        candidate, length = path, -1
+        while (whole := self._whole.get((candidate, role))) is None and candidate:
+            candidate = candidate.rpartition("/")[0]
         if whole is not None:
-            length = len(place)
+            length = len(candidate)
         for prefix, name, rule in self._globs:
             if len(prefix.removesuffix("/")) > length and rule.role.lower() == role and f"{path}/".startswith(prefix):
                 return name, rule
@@ -121,5 +130,5 @@ class Rules(Generic[R]):
 
 
 def exempt(paths: Iterable[str]) -> Rules[Any]:
-    """Rules that say nothing but whether a path is among these."""
+    """Return rules that only test whether a path matches one of `paths`."""
     return Rules(("", RateLimit(path=path, rate=1.0)) for path in paths)

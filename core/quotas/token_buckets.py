@@ -1,8 +1,8 @@
-"""Token buckets in bounded memory. Pure: time comes in.
+"""Token buckets in bounded memory. Time is passed in.
 
-A bucket holds up to `rate` tokens, refills evenly over `interval_s`, and a request takes one. A bucket that nobody has
-used for an interval is full again, so forgetting it loses nothing; when all that are kept are in use, further clients
-share a fixed number of buckets by a keyed hash: memory is bounded and no debt is ever forgotten.
+A bucket holds up to `rate` tokens and refills evenly over `interval_s`; a request takes one token. A bucket that is
+unused for an interval is full again and can be evicted without loss. If all buckets are in use, new clients share a
+fixed number of buckets by keyed hash, so memory is bounded and no client's usage is forgotten.
 """
 
 from __future__ import annotations
@@ -13,11 +13,14 @@ from typing import NamedTuple
 
 SHARED = 1024
 SHARED_MAX = 16 * SHARED
-"""How many buckets those share that come when no more are kept: under one limit, and in all."""
+"""The number of shared overflow buckets, per limit and in total."""
 
 
 class Limit(NamedTuple):
-    """rate: tokens in an interval, more than 0. block_s: how long whoever was refused stays refused; 0 for not."""
+    """rate: tokens per interval, greater than 0.
+
+    block_s: how long a rejected client stays blocked; 0 for no blocking.
+    """
 
     rate: float
     interval_s: float
@@ -40,36 +43,38 @@ class _Bucket:
         self.limit = limit
 
     def wait_s(self, now: float) -> float:
-        """How long until a token is there; 0 when one is."""
+        """Return the seconds until a token is available, or 0."""
         missing = 1.0 - self.tokens
         wait = missing * self.limit.interval_s / self.limit.rate if missing > 1e-9 else 0.0
         return max(wait, self.blocked_until - now, 0.0)
 
     def forgettable(self, now: float) -> bool:
-        """Whether it is as good as a bucket made now."""
+        """Return whether the bucket is equivalent to a new one."""
         full_s = max(1.0, self.limit.rate) * self.limit.interval_s / self.limit.rate
         return now - self.used_at >= full_s and now >= self.blocked_until
 
 
 class Refusal(NamedTuple):
-    """Which of the buckets asked for refused, by its place, and when a token will be there, in seconds."""
+    """A rejection: the index of the bucket that rejected the request, and the seconds until it has a token."""
 
     place: int
     wait_s: float
 
 
 class Buckets:
-    """See the module. kept_max: how many buckets are kept beside the shared ones."""
+    """A bounded set of token buckets. kept_max: the maximum number of buckets besides the shared ones."""
 
     def __init__(self, kept_max: int = 65_536) -> None:
         self._kept_max = kept_max
-        self._kept: OrderedDict[Hashable, _Bucket] = OrderedDict()  # the one that was used longest ago first
+        self._kept: OrderedDict[Hashable, _Bucket] = OrderedDict()  # least recently used first
         self._shared: dict[Hashable, _Bucket] = {}
 
-    def take(self, asked: Sequence[tuple[Hashable, Limit]], now: float) -> Refusal | None:
-        """Take a token of every bucket asked for, or of none: then what refuses the longest. now: monotonic seconds,
-        which must not go back."""
-        buckets = [self._bucket(key, limit, now) for key, limit in asked]
+    def take(self, limits: Sequence[tuple[Hashable, Limit]], now: float) -> Refusal | None:
+        """Take a token from all given buckets or from none. On rejection, return the bucket with the longest wait.
+
+        now: monotonic seconds.
+        """
+        buckets = [self._bucket(key, limit, now) for key, limit in limits]
         waits = [bucket.wait_s(now) for bucket in buckets]
         longest = max(waits, default=0.0)
         if longest > 0.0:
@@ -84,7 +89,7 @@ class Buckets:
         return None
 
     def drop(self) -> None:
-        """Forget every bucket."""
+        """Delete all buckets."""
         self._kept.clear()
         self._shared.clear()
 
@@ -113,7 +118,7 @@ class Buckets:
             bucket.refill(limit, now)
         elif len(self._shared) < SHARED_MAX:
             bucket = self._shared[place] = _Bucket(limit, now)
-        else:  # more limits than anybody sets: any bucket will do
+        else:  # an implausible number of limits: use any bucket
             bucket = next(iter(self._shared.values()))
             bucket.refill(bucket.limit, now)
         return bucket

@@ -1,4 +1,4 @@
-"""Watches: callers that are notified of changes to what they may read. DESIGN.md of core has a section on them."""
+"""Watches: streams that notify clients of changes to the secrets that they may read. See `core/DESIGN.md`."""
 
 from holdfast.core.watch.messages import Changed, Heartbeat, Message, Resynchronize, Standing
 from holdfast.core.watch.subject import Access, Subject

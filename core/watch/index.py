@@ -1,4 +1,4 @@
-"""Who watches what, by physical key: a change finds its watches, and nothing else costs a look at any of them."""
+"""An index of watches by physical key, so that a change finds its watches without a scan."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.storage.keys import segment_at
 
 @dataclass
 class Place:
-    """A record, or a folder of them, and the watches of it."""
+    """A watched record or folder, and its watches."""
 
     key: bytes
     view_prefix: str
@@ -21,7 +21,7 @@ class Place:
 
 
 class WatchIndex:
-    """Watches by what they are notified of, and by what their permission was decided by."""
+    """Indexes watches by their targets and by the records on which their authorization depends."""
 
     def __init__(self) -> None:
         self._records: dict[bytes, Place] = {}
@@ -30,8 +30,10 @@ class WatchIndex:
         self._keys: dict[Watch, tuple[frozenset[bytes], frozenset[bytes], frozenset[bytes]]] = {}
 
     def put(self, watch: Watch, accesses: Sequence[tuple[bytes, Access]]) -> bool:
-        """Have a watch found by what it may be notified of, each with its physical key, and by nothing else from now
-        on. Returns whether it may be notified of something else than before."""
+        """Replace a watch's index entries. Return whether its targets have changed.
+
+        accesses: each authorized target with its physical key.
+        """
         before = self._keys.get(watch)
         self.remove(watch)
         for key, access in accesses:
@@ -46,7 +48,7 @@ class WatchIndex:
         return before is not None and before[:2] != (records, folders)
 
     def remove(self, watch: Watch) -> None:
-        """Find a watch no more."""
+        """Remove a watch from the index."""
         records, folders, deciding = self._keys.pop(watch, (frozenset(), frozenset(), frozenset()))
         for places, keys in ((self._records, records), (self._folders, folders)):
             for key in keys:
@@ -59,20 +61,20 @@ class WatchIndex:
                 del self._deciding[key]
 
     def decided_by(self, key: bytes) -> Sequence[Watch]:
-        """The watches whose permission may be another now that a record has changed."""
+        """Return the watches whose authorization depends on a record."""
         return tuple(self._deciding.get(key, ()))
 
     def places(self, key: bytes) -> Sequence[Place]:
-        """What is watched and has changed with a record: itself, and the folders above it."""
+        """Return the watched targets that a change to a record affects: the record and its parent folders."""
         record = self._records.get(key)
-        found = [] if record is None else [record]
+        targets = [] if record is None else [record]
         if self._folders:
-            found += [self._folders[above] for above in _above(key) if above in self._folders]
-        return found
+            targets += [self._folders[parent] for parent in _parent_keys(key) if parent in self._folders]
+        return targets
 
 
-def _above(key: bytes) -> Iterator[bytes]:
-    """The keys that a key is below."""
+def _parent_keys(key: bytes) -> Iterator[bytes]:
+    """Yield the physical keys of a key's parent folders."""
     end = 1
     while end < len(key):
         yield key[:end]

@@ -1,5 +1,8 @@
-"""What a watch receives. `revision`: the position up to which it has seen every change, the same on all nodes; for a
-change the one before it, since others may have been applied together with it."""
+"""The messages of a watch.
+
+`revision` is the position up to which the watch has received every change, and is the same on all nodes. For a change
+it is the preceding position, because other changes may have been applied in the same batch.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +12,13 @@ import msgspec
 
 
 class Standing(msgspec.Struct, frozen=True):
-    """The first message: every change from now on will be reported, and before that those after `revision`."""
+    """The first message: the watch is established, and all changes after `revision` will be reported."""
 
     revision: int
 
 
 class Changed(msgspec.Struct, frozen=True):
-    """Something that is watched has changed. what: as the subject describes it."""
+    """A watched object has changed. what: the subject's description of the change."""
 
     revision: int
     what: Any
@@ -25,15 +28,14 @@ class Changed(msgspec.Struct, frozen=True):
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """Every write that was acknowledged up to `current_ms` milliseconds after the watch was asked for has been
-    reported."""
+    """All writes acknowledged up to `current_ms` milliseconds after the watch was requested have been reported."""
 
     revision: int
     current_ms: int
 
 
 class Resynchronize(msgspec.Struct, frozen=True):
-    """Changes up to `revision` were left out: anything watched may have changed."""
+    """Changes up to `revision` were dropped, so any watched object may have changed."""
 
     revision: int
 

@@ -1,4 +1,4 @@
-"""What the watches need to know of the engine whose records are watched, and of who may see them."""
+"""The interface between watches and the watched engine, and the authorization of a watch."""
 
 from __future__ import annotations
 
@@ -14,26 +14,31 @@ from holdfast.storage.transaction import Transaction
 
 
 class Subject(Protocol):
-    """What is watched: each thing has a record that every change of it writes. Paths are relative to the mount."""
+    """Describes an engine's objects. Each has a record that every change writes. Paths are relative to the mount."""
 
     def record(self, path: str) -> str:
-        """Where in the engine's view a thing's record is; for a folder, what the records below it are below."""
+        """Return the path of an object's record in the engine's view or, for a folder, the prefix of its records."""
         ...
 
     async def describe(
         self, view: StorageView, path: str, changed_below: Callable[[str], Sequence[str]] | None, now: datetime
     ) -> Any:
-        """What has become of a thing whose record was written or removed. changed_below: the names of what changed
-        with it, directly below a path of the view; None when that is not known any more."""
+        """Describe the change to an object whose record was written or deleted.
+
+        changed_below: returns the keys directly below a view path that changed in the same batch; None if that is no
+            longer known.
+        """
         ...
 
 
 @dataclass(frozen=True)
 class Access:
-    """Leave to be notified of one thing, or of all below a folder, for as long as nothing of what decided changes.
+    """Authorization to watch one object or a folder, valid until a record that it depends on changes.
 
-    view_prefix: where the engine's records are. decided_by: what was read for the decision, by physical key at its
-    revision. ends: when the token does as things stand, itself or by one above it. settled: what it was let in with.
+    view_prefix: the engine's storage prefix.
+    decided_by: the revision of each record that the decision read, by physical key.
+    ends: the effective expiration of the token.
+    settled: the MFA proof that the request obtained, if any.
     """
 
     view_prefix: str = field(repr=False)
@@ -45,7 +50,7 @@ class Access:
 
 
 def access_of(admitted: Admitted, txn: Transaction, settled: Any) -> Access:
-    """What a request that is allowed is about. txn: what decided it. settled: see Access."""
+    """Return the authorization of an admitted watch request. txn: the transaction that admitted it."""
     route = admitted.route
     return Access(
         view_prefix=route.view_prefix,

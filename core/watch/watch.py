@@ -1,4 +1,4 @@
-"""One watch: what it may see, and the messages that wait for its caller. No I/O."""
+"""The state of one watch: its authorization and its queue of messages. No I/O."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from holdfast.core.watch.subject import Access
 from holdfast.proto.errors import HoldfastError
 
 WAITING_MAX = 1024
-"""How many messages may wait for a slow caller. One more, and they give way to `Resynchronize`."""
+"""The queue length for a slow client. On overflow, the queue is replaced by `Resynchronize`."""
 
 
 class Watch:
-    """Iterate over it for the messages; it raises the error that the watch ends with.
+    """An async iterator of watch messages. It raises the error that ends the watch.
 
-    requests: what was asked, for deciding again. began_s: when it was asked, on the node's monotonic clock.
-    heartbeat_s: how often its caller wants to know that it is current.
+    requests: the original requests, for re-authorization.
+    began_s: the time of the request, on the node's monotonic clock.
+    heartbeat_s: the heartbeat interval that the client requested.
     """
 
     def __init__(
@@ -31,7 +32,7 @@ class Watch:
         self.next_heartbeat_s = began_s
         self.accesses: Sequence[Access] = ()
         self.review_at = float("inf")
-        """When its permission is looked at again whatever happens, in Unix seconds."""
+        """The Unix time of the next unconditional re-authorization."""
         self._waiting_max = waiting_max
         self._waiting: deque[Message] = deque()
         self._held = True
@@ -40,11 +41,11 @@ class Watch:
 
     @property
     def ended(self) -> bool:
-        """Whether it gets nothing any more."""
+        """Whether the watch has ended."""
         return self._error is not None
 
     def put(self, message: Message) -> None:
-        """Queue it for the caller. Never waits for it."""
+        """Queue a message without blocking."""
         if self._error is not None:
             return
         if isinstance(message, Heartbeat) and self._waiting and isinstance(self._waiting[-1], Heartbeat):
@@ -56,16 +57,16 @@ class Watch:
         self._wake.set()
 
     def hold(self) -> None:
-        """Hold everything until it is known whether the caller may still be notified."""
+        """Pause delivery until the watch is re-authorized."""
         self._held = True
 
     def release(self) -> None:
-        """The caller may be notified."""
+        """Resume delivery."""
         self._held = False
         self._wake.set()
 
     def end(self, error: HoldfastError) -> None:
-        """Send the error in place of all that waits."""
+        """End the watch with an error, discarding queued messages."""
         if self._error is None:
             self._error = error
             self._waiting.clear()

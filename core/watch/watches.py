@@ -1,8 +1,7 @@
-"""All watches of a node: notifies each of what was applied here, for as long only as its caller may know.
+"""All watches of a node: reports locally applied changes to each watch for as long as it is authorized.
 
-Three tasks. One reports changes, in the order in which they were applied. One decides again who may be notified, when a
-record has changed that this was decided by; the watch is held meanwhile. One asks, once for all, whether this node is
-current.
+There are three tasks. One reports changes in apply order. One re-authorizes a watch, pausing it meanwhile, when a
+record that its authorization depends on changes. One runs a shared read barrier for heartbeats.
 """
 
 from __future__ import annotations
@@ -32,16 +31,16 @@ from holdfast.storage.keys import segment_at
 from holdfast.storage.transaction import Transaction
 
 WATCHED_MAX = 100
-"""How many paths and folders one watch may name."""
+"""The maximum number of paths and folders in one watch."""
 
-TOLD_AT_ONCE = 50
-"""How many watches are notified of a change before requests have their turn."""
+NOTIFIED_PER_ITERATION = 50
+"""The number of watches notified between yields to the event loop."""
 
 PULSE_S = 0.5
-"""How often a node looks which heartbeats are due, and which tokens have ended."""
+"""The interval between checks for due heartbeats and expired tokens, in seconds."""
 
 REVIEW_S = 60.0
-"""After how long permission is decided again although nothing has changed: break-glass access ends with time."""
+"""The interval of re-authorization without any change, in seconds. It is needed because break-glass access expires."""
 
 _BARRIER_S = 5.0
 _PENDING_MAX = 10_000
@@ -51,11 +50,13 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class Gatekeeper(Protocol):
-    """Decides what a caller may be notified of."""
+    """Authorizes a watch request."""
 
     async def __call__(self, request: Request, *, before: Access | None) -> Access:
-        """Raises what a read of the same would. before: what it was allowed before; then it is not audited when it
-        still is."""
+        """Return the authorization, or raise the error that an equivalent read would.
+
+        before: the previous authorization. A successful re-authorization is not audited.
+        """
         ...
 
 
@@ -74,8 +75,12 @@ class _Current:
 
 
 class Watches:
-    """See the module. access: `Core.access`. barrier: the open barrier; raises Sealed. watches_max: how many there are
-    at once."""
+    """Manages the watches of a node.
+
+    access: `Core.access`.
+    barrier: returns the open barrier; raises Sealed.
+    watches_max: the maximum number of concurrent watches.
+    """
 
     def __init__(
         self,
@@ -96,8 +101,8 @@ class Watches:
         self._index = WatchIndex()
         self._watches: dict[Watch, None] = {}
         self._pending: deque[_Applied | _Current] = deque()
-        self._to_tell = asyncio.Event()
-        self._doubted: dict[Watch, None] = {}
+        self._has_pending = asyncio.Event()
+        self._to_reauthorize: dict[Watch, None] = {}
         self._to_review = asyncio.Event()
         self._reviewed: Watch | None = None
         self.position_at: Callable[[int], int] = lambda revision: revision
@@ -106,7 +111,7 @@ class Watches:
         self._revision = 0
         self._applied_to = 0
         self._known_from: int | None = None
-        """Since which revision this node's state has only grown; None until that is looked up."""
+        """The revision since which this node's history is continuous; None until it is next needed."""
         self._tasks: list[asyncio.Task[None]] = []
         self._unsubscribe: Callable[[], None] = lambda: None
 
@@ -114,7 +119,7 @@ class Watches:
         return len(self._watches)
 
     def start(self) -> None:
-        """Begin, when consensus runs. Call once."""
+        """Start the tasks. Call this once, after consensus has started."""
         status = self._consensus.status()
         self._revision = max(status.revision, status.applied_index)
         self._known_from = self._applied_to = self.position_at(self._revision)
@@ -123,7 +128,7 @@ class Watches:
             self._tasks.append(asyncio.create_task(self._repeat(work), name=f"watches {name}"))
 
     async def stop(self) -> None:
-        """End every watch. May be called again, and without `start`."""
+        """End all watches. Idempotent, and safe without `start`."""
         tasks, self._tasks = self._tasks, []
         self._end_all(_stopping())
         if tasks:
@@ -133,25 +138,26 @@ class Watches:
             await asyncio.wait(tasks)
 
     def disturbed(self) -> None:
-        """The node was sealed, or its whole state replaced: nothing that was reported or decided holds."""
+        """Resynchronize and re-authorize all watches, after the node was sealed or its state was replaced."""
         self._known_from = None
         if self._tasks:
             self._applied_to = self.position_at(self._revision)
         for watch in self._watches:
             watch.put(Resynchronize(self._applied_to))
-            self._doubt(watch)
+            self._schedule_review(watch)
 
     @asynccontextmanager
     async def open(self, requests: Sequence[Request], *, since: int = 0, heartbeat_s: float) -> AsyncIterator[Watch]:
-        """Watch what some requests ask for: a read a thing, a list all below a folder.
+        """Open a watch. A read request watches one object, and a list request watches a folder.
 
-        since: the revision up to which the caller got everything before; 0 for never. Raises Overloaded, and what
-        the requests would."""
+        since: the revision up to which the client has seen all changes; 0 for a new client. Raises Overloaded and the
+            errors that the requests would raise.
+        """
         if not self._tasks:
             raise _stopping()
         if len(self._watches) >= self._watches_max:
-            raise Overloaded(f"this node has {self._watches_max} watches already: use another node")
-        # One barrier makes the local state current for all that is decided on it.
+            raise Overloaded(f"this node has reached its limit of {self._watches_max} watches: use another node")
+        # One read barrier covers all the authorizations, so they can use the local state.
         requests = [msgspec.structs.replace(request, consistency=Consistency.STALE) for request in requests]
         watch = Watch(requests, began_s=self._runtime.monotonic(), heartbeat_s=heartbeat_s)
         self._watches[watch] = None
@@ -160,7 +166,7 @@ class Watches:
             yield watch
         finally:
             del self._watches[watch]
-            self._doubted.pop(watch, None)
+            self._to_reauthorize.pop(watch, None)
             self._index.remove(watch)
 
     async def _begin(self, watch: Watch, since: int) -> None:
@@ -172,38 +178,39 @@ class Watches:
         if since:
             await self._notify_missed(watch, since)
         self._beat(watch, _Current(self._applied_to, asked_s))
-        if watch not in self._doubted and watch is not self._reviewed:
+        if watch not in self._to_reauthorize and watch is not self._reviewed:
             watch.release()
 
-    # --- who may be notified
+    # --- authorization
 
     async def _admit(self, watch: Watch, since: int = 0) -> None:
-        """Decide what a watch may be notified of, and have it found by that. Raises what refuses it."""
+        """Authorize a watch and index it. Raises the error that denies it."""
         for _ in range(_ATTEMPTS_MAX):
             before: Sequence[Access | None] = watch.accesses or [None] * len(watch.requests)
             accesses = [
-                await self._access(request, before=one) for request, one in zip(watch.requests, before, strict=True)
+                await self._access(request, before=previous)
+                for request, previous in zip(watch.requests, before, strict=True)
             ]
             self._register(watch, accesses, since)
-            if await self._holds(accesses):
+            if await self._still_valid(accesses):
                 return
-        raise Conflict("what decides about the watch kept changing: try again")
+        raise Conflict("the watch's token or policies kept changing during authorization: retry the request")
 
     def _register(self, watch: Watch, accesses: Sequence[Access], since: int) -> None:
-        """Nothing is applied while this runs: what comes later is reported."""
+        """Index an authorized watch. This does not yield, so every later change is reported."""
         barrier = self._barrier()
-        others = self._index.put(watch, [(self._key(barrier, access), access) for access in accesses])
+        targets_changed = self._index.put(watch, [(self._key(barrier, access), access) for access in accesses])
         revision = self._applied_to
         if not watch.accesses:
             watch.put(Standing(since or revision))
-        elif others:
+        elif targets_changed:
             watch.put(Resynchronize(revision))
         ends = [access.ends.timestamp() for access in accesses]
         watch.accesses, watch.review_at = accesses, min([self._runtime.wall_clock() + REVIEW_S, *ends])
 
-    async def _holds(self, accesses: Sequence[Access]) -> bool:
-        """Whether everything that decided stands as it stood."""
-        # A record that changed between two decisions stands there twice: then one of them does not hold.
+    async def _still_valid(self, accesses: Sequence[Access]) -> bool:
+        """Return whether all records that the authorizations depend on are unchanged."""
+        # A record that changed between two decisions appears with two revisions, one of which fails the check.
         revisions = {decided for access in accesses for decided in access.decided_by.items()}
         for key, revision in revisions:
             record = await self._consensus.get(key)
@@ -211,17 +218,17 @@ class Watches:
                 return False
         return True
 
-    def _doubt(self, watch: Watch) -> None:
+    def _schedule_review(self, watch: Watch) -> None:
         watch.hold()
-        self._doubted[watch] = None
+        self._to_reauthorize[watch] = None
         self._to_review.set()
 
     async def _review(self) -> None:
         await self._to_review.wait()
         self._to_review.clear()
-        while self._doubted:
-            self._reviewed = watch = next(iter(self._doubted))
-            del self._doubted[watch]
+        while self._to_reauthorize:
+            self._reviewed = watch = next(iter(self._to_reauthorize))
+            del self._to_reauthorize[watch]
             try:
                 await self._admit(watch)
             except Fatal:
@@ -232,14 +239,14 @@ class Watches:
                 self._reviewed = None
             if watch not in self._watches:
                 self._index.remove(watch)
-            elif watch not in self._doubted:
+            elif watch not in self._to_reauthorize:
                 watch.release()
             await asyncio.sleep(0)  # there may be thousands
 
-    # --- what is reported
+    # --- notifications
 
     def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
-        """Consensus has applied changes. This runs for every one, so it looks for keys and not at watches."""
+        """Handle applied changes. This runs for every apply, so it looks up keys instead of scanning watches."""
         self._revision, revision = revision, self.position_at(revision)
         before, self._applied_to = self._applied_to, revision
         if before >> REVISION_BITS != revision >> REVISION_BITS:
@@ -249,7 +256,7 @@ class Watches:
         watched = []
         for key in changed:
             for watch in self._index.decided_by(key):
-                self._doubt(watch)
+                self._schedule_review(watch)
             if self._index.places(key):
                 watched.append(key)
         if watched:
@@ -259,11 +266,11 @@ class Watches:
                     watch.put(Resynchronize(revision))
                 return
             self._pending.append(_Applied(before, revision, watched, changed))
-            self._to_tell.set()
+            self._has_pending.set()
 
     async def _notify(self) -> None:
-        await self._to_tell.wait()
-        self._to_tell.clear()
+        await self._has_pending.wait()
+        self._has_pending.clear()
         while self._pending:
             item = self._pending.popleft()
             if isinstance(item, _Current):
@@ -276,7 +283,7 @@ class Watches:
                     await self._notify_of(key, item)
             except Fatal:
                 raise
-            except HoldfastError as error:  # sealed, most likely
+            except HoldfastError as error:  # most likely Sealed
                 self._end_all(error)
 
     async def _notify_of(self, key: bytes, applied: _Applied) -> None:
@@ -284,17 +291,18 @@ class Watches:
         if not places:
             return
         path = self._path(places[0], key)
-        what = await self._described(places[0].view_prefix, path, applied.changed)
+        what = await self._describe(places[0].view_prefix, path, applied.changed)
         message = Changed(applied.before, what)
         watches = dict.fromkeys(watch for place in places for watch in place.watches)
         for count, watch in enumerate(watches, 1):
             watch.put(message)
-            if not count % TOLD_AT_ONCE:
+            if not count % NOTIFIED_PER_ITERATION:
                 await asyncio.sleep(0)
 
     async def _notify_missed(self, watch: Watch, since: int) -> None:
-        """Report what has changed since a revision, as far as records show it; those of a folder that are gone do
-        not."""
+        """Report the changes since a revision. A folder's deleted records leave no trace, so folders are
+        resynchronized.
+        """
         revision = self._applied_to
         known = self._known_from is not None and self._known_from <= since <= revision
         if not known or any(access.folder for access in watch.accesses):
@@ -303,25 +311,25 @@ class Watches:
         for access in watch.accesses:
             record = await self._consensus.get(self._key(self._barrier(), access))
             if record is None or record.revision > since % 2**REVISION_BITS:
-                watch.put(Changed(since, await self._described(access.view_prefix, access.path, None)))
+                watch.put(Changed(since, await self._describe(access.view_prefix, access.path, None)))
 
     def _key(self, barrier: Barrier, access: Access) -> bytes:
         return barrier.physical(f"{access.view_prefix}/{self._subject.record(access.path)}")
 
-    async def _described(self, view_prefix: str, path: str, changed: Sequence[bytes] | None) -> Any:
+    async def _describe(self, view_prefix: str, path: str, changed: Sequence[bytes] | None) -> Any:
         barrier = self._barrier()
 
         def changed_below(folder: str) -> Sequence[str]:
-            above = barrier.physical(f"{view_prefix}/{folder}")
-            below = [key for key in changed or () if len(key) > len(above) and key.startswith(above)]
-            return [barrier.open_segment(above, segment_at(key, len(above))) for key in below]
+            parent = barrier.physical(f"{view_prefix}/{folder}")
+            below = [key for key in changed or () if len(key) > len(parent) and key.startswith(parent)]
+            return [barrier.open_segment(parent, segment_at(key, len(parent))) for key in below]
 
         view = Transaction(self._consensus, barrier).view(view_prefix)
         now = self._runtime.now()
         return await self._subject.describe(view, path, None if changed is None else changed_below, now)
 
     def _path(self, place: Place, key: bytes) -> str:
-        """The path of a record that is a place, or below it."""
+        """Return the logical path of a record at or below a watched target."""
         barrier, names = self._barrier(), [place.path] if place.path else []
         end = len(place.key)
         while end < len(key):
@@ -341,7 +349,7 @@ class Watches:
         now = self._runtime.wall_clock()
         for watch in self._watches:
             if watch.review_at <= now:
-                self._doubt(watch)
+                self._schedule_review(watch)
         asked_s = self._runtime.monotonic()
         if not any(watch.next_heartbeat_s <= asked_s for watch in self._watches):
             return
@@ -350,9 +358,9 @@ class Watches:
         except Fatal:
             raise
         except HoldfastError:
-            return  # it cannot be said that this node is current, so nobody is notified that it is
+            return  # this node may be stale, so send no heartbeat
         self._pending.append(_Current(self.position_at(revision), asked_s))
-        self._to_tell.set()
+        self._has_pending.set()
 
     # --- the tasks
 
@@ -365,7 +373,7 @@ class Watches:
                 return
             except Exception:
                 log.exception("watches_failed")
-                self._end_all(Unavailable("this node lost track of what it has to report: watch again"))
+                self._end_all(Unavailable("this node lost track of the changes to report: start the watch again"))
 
     def _end_all(self, error: HoldfastError) -> None:
         for watch in self._watches:
@@ -373,4 +381,4 @@ class Watches:
 
 
 def _stopping() -> Unavailable:
-    return Unavailable("this node is stopping: watch on another one")
+    return Unavailable("this node is stopping: start the watch on another node")
