@@ -158,5 +158,5 @@ def test_a_socket_and_an_http_receiver_hold_whole_chains(running: Running, holdf
 
 
 def test_a_device_that_nobody_listens_for_is_not_enabled(running: Running, holdfast: Holdfast) -> None:
-    assert "took no entry" in holdfast("audit", "enable", "socket", "address=127.0.0.1:1", code=2)
+    assert "failed its test entry" in holdfast("audit", "enable", "socket", "address=127.0.0.1:1", code=2)
     assert "address" in holdfast("audit", "enable", "syslog", "address=udp://x", code=2)

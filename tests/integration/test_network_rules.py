@@ -69,7 +69,7 @@ def test_share_holders_let_everybody_in_again_for_a_time_and_it_is_audited(
     with running.client() as client:
         client.kv.put("ruled", {"n": 1})
     rule = ("network-rule", "write", "all", f"-cidr={ELSEWHERE}", "-enforce")
-    assert "would no longer let your own address" in holdfast(*rule, code=2)
+    assert "would stop your own address" in holdfast(*rule, code=2)
     holdfast(*rule, "-force")
     holdfast("network-rule", "list", code=2)
     assert all(refused(running, node.api_address) for node in running.cluster.nodes)

@@ -383,7 +383,7 @@ async def test_what_a_front_end_does_itself_is_recorded_and_so_is_how_it_ended()
 
 
 def test_two_devices_of_one_name_are_refused() -> None:
-    with pytest.raises(ValueError, match="one name"):
+    with pytest.raises(ValueError, match="the same name"):
         AuditBroker([Recording(), Recording()])
 
 
