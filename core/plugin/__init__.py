@@ -1,6 +1,7 @@
-"""The plug-in contract: all that an engine or auth method knows of Holdfast.
+"""The plug-in API: everything that a secrets engine or an auth method needs from Holdfast.
 
-MALFORMED is what decoding a damaged record raises; Redacted, the base of records whose contents no log may show.
+MALFORMED holds the errors that decoding a damaged record raises. Redacted is the base class for records whose contents
+must never be logged.
 """
 
 from holdfast.core.plugin.contract import (

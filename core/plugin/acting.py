@@ -1,21 +1,20 @@
-"""Acting outside: how a request changes something that no transaction holds, such as a database's users.
+"""External side effects ("acts"): how a request changes a system outside the transaction, such as a database's users.
 
-A handler may run more than once, so it changes nothing outside. It stores what is intended, and answers with
-`Response(act=Act(...))`. Then, once and on the leader:
+A handler may run more than once, so it must not change external systems. Instead it stores its intent and returns
+`Response(act=Act(...))`. The leader then runs these steps once:
 
-1. What it put into its view, and the lease that it asks for, are committed. That is the intent. Such a lease ends by
-   itself within CONFIRMED_S, and its end has the engine's `revoke` undo the act, whether it was carried out or not.
-2. `Act.do` acts, until its deadline, which counts from the intent.
-3. `Act.record` puts what came of it into the view, the lease gets its own terms, and the caller the answer: one write.
+1. It commits the intent: the handler's writes and the requested lease. That lease expires within CONFIRMED_S, and its
+revocation calls the engine's `revoke`, whether or not the side effect ran.
+2. It calls `Act.do`, with a deadline that counts from the intent.
+3. In one write, `Act.record` stores the result and the lease gets its real TTL. Then the client gets the response.
 
-So whatever crashes between two steps, there is a lease for all that was made. The outside name belongs into the intent,
-`NewLease.private`, so that `revoke` knows what may have been made. An intent without a lease stands in the engine's
-records, where its periodic work finds it and carries it out: such an act must be one that can be done again.
+After a crash at any point, everything that was created therefore has a lease. Put the external object's name in
+`NewLease.private`, so that `revoke` knows what may exist. An intent without a lease is stored in the engine's records,
+where its periodic task finds and completes it; such a side effect must be idempotent.
 
-*Late acts.* A node that was stopped in the midst of an act goes on when it is woken, after another one has undone the
-act. An act therefore lets nothing take effect later than LATE_S after its intent: it asks its `Deadline` before each
-step, and has the outside system keep a time limit of its own. A lease whose act was not confirmed is taken back once
-more when that time is over.
+*Late side effects.* A node that was suspended during a side effect resumes it later, possibly after another node has
+undone it. A side effect must therefore not take effect later than LATE_S after its intent: it checks its `Deadline`
+before each step, and sets a timeout in the external system. An unconfirmed lease is revoked a second time after LATE_S.
 """
 
 from __future__ import annotations
@@ -36,28 +35,34 @@ __all__ = ["ACT_S", "CONFIRMED_S", "LATE_S", "Act", "ActContext", "Deadline", "N
 T = TypeVar("T")
 
 ACT_S = 15.0
-"""How long an act may take, in seconds."""
+"""The timeout of a side effect, in seconds."""
 
 CONFIRMED_S = 30
-"""How long a lease lives whose act is not confirmed, in seconds."""
+"""The provisional TTL of a lease whose side effect is not confirmed, in seconds."""
 
 LATE_S = 60
-"""How long after its intent an act may still take effect, in seconds: ACT_S, as long again until the outside system has
-given up on a node that is silent, and the rest for clocks that differ."""
+"""The latest time after its intent at which a side effect may take effect, in seconds: ACT_S, the same again for the
+external system to drop a silent node, and a margin for clock skew.
+"""
 
 
 @dataclass(frozen=True)
 class ActContext:
-    """What an act is given. until: its end; to be asked right before each step outside. lease_ends: when the lease ends
-    that the answer comes with, unless it is renewed."""
+    """The argument of `Act.do`.
+
+    until: the deadline. Check it immediately before each external call.
+    lease_ends: when the response's lease expires unless it is renewed.
+    """
 
     until: Deadline
     lease_ends: datetime | None = None
 
 
 class NothingDone(Exception):
-    """Raised by an act that surely changed nothing outside, such as one that reached nobody: its lease is forgotten and
-    `revoke` not called; `Act.forget` is. error: what the caller gets."""
+    """Raised by a side effect that certainly changed nothing, for example because it could not connect.
+
+    The lease is deleted without calling `revoke`, and `Act.forget` is called. error: the error for the client.
+    """
 
     def __init__(self, error: HoldfastError) -> None:
         super().__init__(error.reason)
@@ -65,7 +70,9 @@ class NothingDone(Exception):
 
 
 def in_order(*steps: Callable[[], object]) -> None:
-    """Do the steps of an act. One that surely did nothing says so of all of them only where it is the first."""
+    """Run the steps of a side effect. NothingDone propagates only from the first step; later it becomes its plain
+    error.
+    """
     for number, step in enumerate(steps):
         try:
             step()
@@ -76,18 +83,20 @@ def in_order(*steps: Callable[[], object]) -> None:
 
 
 class Threads:
-    """Runs the calls of a library that blocks, each in a thread. name: of what they are for. A call goes on when nobody
-    waits for it any more, so it has to keep its deadline itself."""
+    """A thread pool for the calls of a blocking library. name: the thread name prefix.
+
+    A call continues if its caller is cancelled, so it must enforce its own deadline.
+    """
 
     def __init__(self, name: str, threads_max: int = 32) -> None:
         self._pool = ThreadPoolExecutor(threads_max, name)
 
     async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
-        """What a function gives."""
+        """Run a function in the pool and return its result."""
         return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._pool, function, *args))
 
     async def undo(self, function: Callable[..., object], /, *args: Any) -> None:
-        """Take back what an act made, when its lease ends. The function gets its deadline as the last argument."""
+        """Run a function that undoes a side effect at revocation. It receives a deadline as its last argument."""
         try:
             await self(function, *args, Deadline(ACT_S))
         except NothingDone as nothing:

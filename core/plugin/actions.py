@@ -1,6 +1,8 @@
-"""Actions: operations of the core's own engines that do more than change the stored state: a change of the members,
-sealing, a step of a ceremony. A handler runs in a transaction and may run again; an action runs once, outside any
-transaction, on the leader or on the node that is asked. `pipeline/node_operations.py` carries them out.
+"""Actions: operations of the core's own engines that do more than change stored state.
+
+Examples are membership changes, sealing and key ceremony steps. A handler runs in a transaction and may be repeated; an
+action runs once, outside any transaction, on the leader or on the node that received the request.
+`pipeline/node_operations.py` runs them.
 """
 
 from __future__ import annotations
@@ -15,11 +17,12 @@ from holdfast.core.request import Operation, Request, Response
 
 
 class Guard(enum.Enum):
-    """What stands before an action.
+    """How an action is authorized.
 
-    TOKEN: a token whose policies allow it. SHARES: nothing but the shares of the root key that the action itself asks
-    for: no token is needed or recorded, and clients are slowed down. NOTHING: it is open to everybody, on a sealed
-    node too, and is not recorded, since a sealed node cannot.
+    TOKEN: by a token and its policies.
+    SHARES: by the key shares that the action itself verifies. No token is required or recorded, and clients are
+    rate-limited.
+    NOTHING: not at all. The action works on a sealed node and is not audited, since a sealed node cannot audit.
     """
 
     TOKEN = "token"  # noqa: S105 - a word, not a token
@@ -29,7 +32,7 @@ class Guard(enum.Enum):
 
 @dataclass(frozen=True)
 class ActionContext:
-    """What an action is given. fields, data, caller: as a handler's. request: as it came."""
+    """The argument of an action. request: the original request. fields, data, caller: as in HandlerContext."""
 
     request: Request = field(repr=False)
     fields: Mapping[str, str] = field(repr=False)
@@ -38,7 +41,7 @@ class ActionContext:
 
     @property
     def timeout_s(self) -> float:
-        """How long the caller waits at most."""
+        """The request's timeout in seconds."""
         return self.request.timeout_s
 
 
@@ -51,12 +54,14 @@ def _never(response: Response) -> bool:  # noqa: ARG001
 
 @dataclass(frozen=True)
 class Action:
-    """on_leader: whether it is done on the leader, wherever it is asked for; else on the node that is asked.
-    alone: whether the node decides on what it knows itself, so that it works without a quorum.
-    allowed_as: the operation and path that the policies are asked about, where those are not the request's own.
-    alias_of: the usual name of the path, where this is another: a policy that denies that one denies this, too.
-    must_arrive: whether an answer is given although no audit device recorded the outcome, because what it holds is
-        nowhere else.
+    """The declaration of an action.
+
+    on_leader: run it on the leader instead of on the node that received the request.
+    alone: authorize it from the node's local state, so that it works without a quorum.
+    allowed_as: the operation and path to authorize instead of the request's own.
+    alias_of: the canonical path, if this path is an alias. A policy that denies that path also denies this one.
+    must_arrive: returns whether a response must be sent even if its audit entry fails, because it holds data that
+        exists nowhere else.
     """
 
     run: Run

@@ -1,13 +1,12 @@
-"""The contract of audit devices, and the chain that shows that no line of one was removed or changed.
+"""The audit device API, and the hash chain that makes removed or modified lines detectable.
 
-A line is the entry's JSON object with one member more, `chain`, always the last:
+A line is the entry's JSON object with one additional, final field:
 
     {..., "chain": {"seq": 17, "prev": "<hex>", "mac": "<hex>"}}
 
-seq counts the lines of a device from 1. prev is the SHA-256 of the whole line before, without its newline; 64 zeros at
-the first. mac is HMAC-SHA-256(chain key, SHA-256(the line up to and with the comma before "mac")). Since each line
-holds the hash of the one before, the mac of the last line vouches for all of them, and only who holds the key can make
-one.
+seq numbers a device's lines from 1. prev is the SHA-256 of the previous line without its newline, or 64 zeros for the
+first. mac is HMAC-SHA-256(chain key, SHA-256(the line up to and including the comma before "mac")). Each line contains
+the hash of the previous one, so the last MAC authenticates all lines, and only a key holder can compute it.
 """
 
 from __future__ import annotations
@@ -23,15 +22,18 @@ from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 
 FIRST = "0" * 64
-"""`prev` of a first line."""
+"""The `prev` value of a chain's first line."""
 
 _MAC = b',"mac":"'
 _NOTHING = hashlib.sha256()
 
 
 class Chain:
-    """Links the lines of one device. mac: what the chain key says of 32 bytes; the key itself stays with the core.
-    id_: names this opening of the device, unlike any other."""
+    """The hash chain of one device.
+
+    mac: computes the MAC of a 32-byte digest. The key itself stays in the core.
+    id_: uniquely identifies this opening of the device.
+    """
 
     def __init__(self, mac: Callable[[bytes], str], id_: str = "") -> None:
         self._mac = mac
@@ -42,19 +44,20 @@ class Chain:
         self.prev = FIRST
 
     def name_lines(self) -> None:
-        """Have every line say which chain it is of. For a device that cannot read back what it wrote."""
+        """Include the chain's ID in every line. For devices that cannot read back their last line."""
         self._named = b'"id":%b,' % json.dumps(self._id).encode()
 
     def begin_anew(self) -> None:
-        """End this chain; the next line is the first of another one."""
+        """Start a new chain with the next line."""
         self.seq, self.prev = 0, FIRST
         self._id += "+"
         self.name_lines()
 
     def resume(self, last_line: bytes) -> bool:
-        """Go on after a line. Returns whether it was made with this chain's key; if not, a new chain begins.
+        """Continue after a line, and return whether its MAC is valid. If it is not, a new chain starts.
 
-        To go on after a forged line would vouch for it, since the next line's mac covers its hash."""
+        Continuing after a forged line would authenticate it, because the next MAC covers its hash.
+        """
         try:
             stored = json.loads(last_line)["chain"]
             seq, mac = int(stored["seq"]), str(stored["mac"]).encode()
@@ -70,26 +73,27 @@ class Chain:
         return True
 
     def line(self, entry: bytes) -> bytes:
-        """The line of an entry, without a newline. `advance` when it is written."""
+        """Return the line for an entry, without a newline. Call `advance` once it is written."""
         assert entry.endswith(b"}")
         head = b'%b,"chain":{%b"seq":%d,"prev":"%b",' % (entry[:-1], self._named, self.seq + 1, self.prev.encode())
         hashed = hashlib.sha256(head)
         tail = b'"mac":"%b"}}' % self._mac(hashed.digest()).encode()
-        hashed.update(tail)  # a line is read once for both of its hashes
+        hashed.update(tail)  # one pass computes both hashes
         line = head + tail
         self._last = line, hashed.hexdigest()
         return line
 
     def written(self, entries: Sequence[bytes]) -> bytes:
-        """The lines of entries that are written together, each with its newline. The chain goes on after them; set
-        `seq` and `prev` back if they are not written after all."""
+        """Return the newline-terminated lines for a batch and advance the chain. If the write fails, restore `seq` and
+        `prev`.
+        """
         lines: list[bytes] = []
         named, seq, prev = self._named.decode(), self.seq, self.prev
         for entry in entries:
             seq += 1
             about = entry[:-1]
             link = f',"chain":{{{named}"seq":{seq},"prev":"{prev}",'.encode()
-            hashed = _NOTHING.copy()  # costs less than a new one
+            hashed = _NOTHING.copy()  # faster than creating a new hash object
             hashed.update(about)
             hashed.update(link)
             mac = f'"mac":"{self._mac(hashed.digest())}"}}}}'.encode()
@@ -100,34 +104,38 @@ class Chain:
         return b"".join(lines)
 
     def advance(self, line: bytes) -> None:
-        """The line was written: the next one follows it."""
+        """Advance the chain past a line that was written."""
         self.seq += 1
         made, digest = self._last
         self.prev = digest if line is made else hashlib.sha256(line).hexdigest()
 
 
 def chain_mac(key: bytes) -> Callable[[bytes], str]:
-    """The `mac` of a Chain under a key."""
+    """Return the `mac` function of a Chain for a key."""
     return KeyedHash(key).hex
 
 
 class AuditSink(Protocol):
-    """An open device. One that can keep several entries as cheaply as one has a method `write_all` besides: it takes a
-    sequence of them and keeps all, in their order, or none."""
+    """An open audit device.
+
+    A device that can batch also has a `write_all` method, which stores a sequence of entries in order, all or none.
+    """
 
     async def write(self, entry: bytes) -> None:
-        """Keep one entry, a JSON object on one line, as the next line of the chain. Returns when it is kept as the
-        device promises, or raises; after an error the device goes on as if the entry had never been given. May be
-        cancelled; the entry may be kept all the same."""
+        """Store one entry (a JSON object on one line) as the next line of the chain.
+
+        Return once it is as durable as the device guarantees. After an error, the device must continue as if it had
+        never received the entry. If the call is cancelled, the entry may still be stored.
+        """
         ...
 
     async def close(self) -> None:
-        """Let go of what is open. Entries under way are finished or fail."""
+        """Release the device's resources. Writes in flight complete or fail."""
         ...
 
 
 class AuditDeviceType(Protocol):
-    """A kind of audit device: one file in `audit_devices/` and a line in the registry."""
+    """A type of audit device: one module in `audit_devices/` and an entry in the registry."""
 
     @property
     def type(self) -> str:
@@ -136,11 +144,11 @@ class AuditDeviceType(Protocol):
 
     @property
     def options(self) -> Mapping[str, Field]:
-        """The options that a device may be given."""
+        """The options that a device accepts."""
         ...
 
     def check(self, options: Mapping[str, str]) -> None:
-        """Raise InvalidArgument, naming the option, when no device can be made of the options. Opens nothing."""
+        """Validate options without opening anything. Raises InvalidArgument that names the option."""
         ...
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
@@ -150,8 +158,9 @@ class AuditDeviceType(Protocol):
 
 @runtime_checkable
 class WritesFiles(Protocol):
-    """A kind of audit device that fills a disk of the node."""
+    """An audit device type that writes to the node's disk."""
 
     def folder(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
-        """Where a device with these options writes; None when that is on no disk of the node that it knows."""
+        """Return the directory that a device with these options writes to, or None if it is not on a known
+        local disk."""
         ...

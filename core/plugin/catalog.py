@@ -1,4 +1,4 @@
-"""What is known of a plug-in beside what it declares itself."""
+"""A plug-in's catalog entry."""
 
 from __future__ import annotations
 
@@ -9,8 +9,11 @@ from holdfast.core.plugin.contract import Engine
 
 @dataclass(frozen=True)
 class Plugin:
-    """A plug-in that a node has. origin: "module:attribute" where the configuration named it; empty for one that the
-    build brings. version: its module's `__version__`, if any."""
+    """A plug-in that is available on a node.
+
+    origin: the "module:attribute" from the configuration; empty for a built-in plug-in.
+    version: its module's `__version__`, if any.
+    """
 
     engine: Engine
     origin: str = ""
@@ -23,10 +26,10 @@ class Plugin:
 
     @property
     def kind(self) -> str:
-        """ "secret" or "auth"; an engine that does not say is a secret engine."""
+        """Either "secret" (the default) or "auth"."""
         return str(getattr(self.engine, "kind", "secret"))
 
     @property
     def builtin(self) -> bool:
-        """Whether the build brings it."""
+        """Whether the plug-in is built in."""
         return not self.origin

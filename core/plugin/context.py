@@ -1,5 +1,4 @@
-"""What a handler is given beside the request: a transactional view of its own storage, who asks, time, randomness, and
-what the core does for it."""
+"""A handler's inputs: its transactional storage view, and a context with the caller, time, randomness and services."""
 
 from __future__ import annotations
 
@@ -20,62 +19,71 @@ T = TypeVar("T")
 
 
 class Compute(Protocol):
-    """Expensive work that needs nothing but its arguments."""
+    """Runs expensive pure functions off the event loop."""
 
     async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
-        """What a pure function gives, worked out in a thread. Within one request the same function and arguments (which
-        are hashable) are worked out once, however often the handler runs. Raises Overloaded when too many wait."""
+        """Run a pure function in a thread and return its result. Raises Overloaded if the queue is full.
+
+        Results are memoized per request, however often the handler runs, so the arguments must be hashable.
+        """
         ...
 
 
 async def inline(function: Callable[..., T], /, *args: Any) -> T:
-    """See Compute: at once, and every time."""
+    """Implement Compute by calling the function directly, without memoization."""
     return function(*args)
 
 
 class MakePassword(Protocol):
-    """Passwords by the password policies of a namespace."""
+    """Generates passwords from a namespace's password policies."""
 
     async def __call__(self, name: str, /, *, without: str = "") -> str:
-        """One by the policy of this name. without: characters that none may hold. Raises FailedPrecondition when there
-        is no such policy, or it allows them."""
+        """Generate a password from the named policy. without: characters that the password must not contain.
+
+        Raises FailedPrecondition if the policy does not exist or allows one of those characters.
+        """
         ...
 
 
 async def no_password(name: str, /, *, without: str = "") -> str:  # noqa: ARG001
-    """See MakePassword: there are no policies."""
-    raise FailedPrecondition("there are no password policies here")
+    """Implement MakePassword for a context without password policies."""
+    raise FailedPrecondition("password policies are not available in this context")
 
 
 class StorageView(Protocol):
-    """An engine's own storage within one request: a tree of paths, isolated and atomic.
+    """An engine's storage within one request: a tree of paths, isolated and atomic.
 
-    Paths are relative, "/"-separated, without empty segments. Reads see the view's own writes. Everything read becomes
-    a precondition of everything written, so that a request acts on the state it saw or not at all.
+    Paths are relative, "/"-separated and without empty segments. Reads see the view's own writes. Every read becomes a
+    precondition of the writes, so a request commits on the state that it saw or not at all.
     """
 
     async def get(self, path: str) -> bytes | None:
-        """The plaintext stored at a path, or None."""
+        """Return the plaintext stored at a path, or None."""
         ...
 
     async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
-        """What `parse` makes of what is stored at a path, None standing for nothing. For small records that is kept in
-        memory until they change or the node is sealed: so it is to hold no secret, and nobody changes it."""
+        """Return `parse` applied to the record at a path, or to None if there is none.
+
+        For small records the result is cached until the record changes or the node is sealed. It must therefore not
+        contain secrets, and must not be modified.
+        """
         ...
 
     def put(self, path: str, value: bytes) -> None:
-        """Store plaintext at a path (encrypted before it leaves the request)."""
+        """Store plaintext at a path. It is encrypted before it is committed."""
         ...
 
     def delete(self, path: str) -> None:
-        """Remove what is stored at a path, if anything."""
+        """Delete the record at a path, if there is one."""
         ...
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
-        """Up to `limit` names directly below `path`, those with names below them ending in "/" (a name that is both
-        appears twice, adjacent: "a" and "a/"; both or neither are in a page, so a page may hold limit + 1). Stable
-        order, not alphabetical; `after` is the last name of the page before. Shows committed state only. Not a
-        precondition."""
+        """Return up to `limit` names directly below `path`. Folder names end in "/".
+
+        A name that is both a record and a folder appears as "a" and "a/" in the same page, so a page may hold limit + 1
+        names. The order is stable but not alphabetical; `after` is the last name of the previous page. The list shows
+        only committed state and is not a precondition.
+        """
         ...
 
     async def feature_level(self) -> FeatureLevel:
@@ -85,31 +93,32 @@ class StorageView(Protocol):
 
 
 class AskElsewhere(Protocol):
-    """What other mounts of the namespace do for the caller, such as encrypting."""
+    """Runs subrequests on other mounts of the namespace with the caller's token, for example to encrypt."""
 
     async def __call__(self, operation: Operation, path: str, data: Mapping[str, Any], /) -> Mapping[str, Any]:
-        """The data of the answer to a request that changes nothing, in the same transaction. path: with the mount's.
-        Raises as that request would, PermissionDenied where the caller's policies do not allow it."""
+        """Run a read-only request in the same transaction and return its response data. path: includes the mount path.
+
+        Raises the errors of that request, including PermissionDenied if the caller's policies do not allow it.
+        """
         ...
 
 
 async def nobody(operation: Operation, path: str, data: Mapping[str, Any], /) -> Mapping[str, Any]:  # noqa: ARG001
-    """See AskElsewhere: there is no other mount."""
-    raise FailedPrecondition("there are no other mounts here")
+    """Implement AskElsewhere for a context without other mounts."""
+    raise FailedPrecondition("other mounts are not available in this context")
 
 
 @dataclass(frozen=True)
 class Caller:
-    """Who asks, as far as an engine may know: never the token itself.
+    """The caller, as an engine sees it. It never includes the token itself.
 
-    accessor: names the token without being one; empty for a batch token.
-    policies: the names of all its policies: token_policies are the token's own, identity_policies those of its entity
-        and its groups.
-    entity_id: of the entity; empty without one.
-    sudo: whether the policies give "sudo" on the path that is asked for.
-    scope: the namespace that the token belongs to.
-    token: what the core keeps of the token, for its own engines only.
-    facts: what texts may say of them (`helpers/identity_templates.py`).
+    accessor: the token's accessor; empty for a batch token.
+    policies: all policy names: `token_policies` from the token, `identity_policies` from its entity and groups.
+    entity_id: the token's entity, or "".
+    sudo: whether the policies grant "sudo" on the request's path.
+    scope: the token's namespace.
+    token: the token entry. For the core's own engines only.
+    facts: the identity attributes for templates (`helpers/identity_templates.py`).
     """
 
     accessor: str = field(default="", repr=False)
@@ -125,37 +134,34 @@ class Caller:
 
 
 async def nothing_allowed(operation: Operation, path: str) -> bool:  # noqa: ARG001
-    """See HandlerContext.allows."""
+    """Implement `HandlerContext.allows` by denying everything."""
     return False
 
 
 class HandlerContext(msgspec.Struct, frozen=True):
-    """What a handler gets beside its view. Its repr shows nothing of the request but the operation.
+    """A handler's context. Its repr shows only the operation.
 
     path: the request's path relative to the mount.
-    fields: captures of the path pattern.
-    data: the request's members as the operation declares them, each of them there; with `free_form` the others too, as
-        they came.
-    now: the wall clock of the node that evaluates (for a write the leader), UTC.
-    random_bytes: cryptographically secure.
+    fields: the captures of the path pattern.
+    data: every declared parameter, parsed or with its default. With `free_form`, also the undeclared ones, unchanged.
+    now: the evaluating node's wall clock (the leader's for a write), in UTC.
+    random_bytes: a cryptographically secure source.
     options: the mount's options.
-    caller: who asks.
-    scope: the namespace of the request.
-    wrap_ttl_s: how long the answer is to be kept wrapped, in seconds; 0 for an answer as it is.
-    remote_address: of who asks, "host:port"; empty where unknown.
-    as_stored: whether an answer may hold a `StoredJson`.
-    certificates: the chain that the client proved to hold in the TLS handshake, PEM, its own first; for auth methods
-        only, and empty where it showed none.
-    compute: for expensive work.
-    auth_mounts: the ids of the auth methods that are enabled in the namespaces of the request and of the caller, for
-        the core's own engines.
-    make_password: by the namespace's password policies.
-    elsewhere: what other mounts do for the caller.
-    allows: whether the caller's policies would allow an operation on another path of the mount, for handlers that show
-        only what the caller may see.
-    longest_ttl_s: how long tokens and leases may live where their mount does not say, in seconds.
-    mount_ttl_s, mount_max_ttl_s: how long what the mount gives lives by default and at most, in seconds; 0 where it
-        does not say.
+    caller: the authenticated caller.
+    scope: the request's namespace.
+    wrap_ttl_s: the response-wrapping TTL in seconds; 0 for no wrapping.
+    remote_address: the client's "host:port"; empty if unknown.
+    as_stored: whether the response may contain a `StoredJson`.
+    certificates: the client's verified TLS certificate chain as PEM, leaf first. Only for auth methods; empty if the
+        client presented none.
+    compute: runs expensive work in a thread.
+    auth_mounts: the UUIDs of the auth methods in the request's and the caller's namespaces. For the core's own engines.
+    make_password: generates a password from one of the namespace's password policies.
+    elsewhere: runs a read-only subrequest on another mount.
+    allows: returns whether the caller's policies allow an operation on another path of this mount, for handlers that
+        filter their results.
+    longest_ttl_s: the system's maximum TTL for tokens and leases, in seconds.
+    mount_ttl_s, mount_max_ttl_s: the mount's default and maximum TTL in seconds; 0 if unset.
     sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
     """
 

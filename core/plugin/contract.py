@@ -1,6 +1,7 @@
-"""An engine declares its paths and, for each, the operations with their handlers. A handler sees the parsed request and
-its context (`context.py`), and nothing else. What it puts into the view becomes one Batch; a handler may run more than
-once for one request (after a conflict), so it must not act outside its view.
+"""The engine contract: an engine declares its paths and, for each, the operations and their handlers.
+
+A handler sees only its context (`context.py`) and its storage view. Its writes commit as one batch. It may run more
+than once per request, after a conflict, so it must have no effects outside its view.
 """
 
 from __future__ import annotations
@@ -59,28 +60,24 @@ __all__ = [
 class OperationSpec:
     """One operation of a path.
 
-    help: a sentence.
-    fields: the members of `data`, by name.
-    free_form: whether other members are taken as well, as they come; else they are refused.
-    writes: whether a READ or LIST may put something into its view or ask for a lease: it then runs on the leader, as a
-        write does.
-    reads: whether an UPDATE changes nothing as a rule, such as one that encrypts: every node serves it then, as a read.
-        One that puts something into its view all the same is evaluated again, as a write; so is a READ that says this.
-
-    in_turn: whether requests for one object (mount and captures) wait for one another. False for those that seldom meet
-        in a record, such as one that gives each caller something of its own: then nobody waits for a slow one, and
-        those that do meet are evaluated again. Or, where what is stored decides, a function that names the object;
-        empty for none.
-    alias: for a login: the name that is tried, by which failed attempts are counted; Unauthenticated counts as one.
-        Empty for none. Logins under one name wait for each other, and a mount's are bounded, so that an unauthenticated
-        client keeps no write waiting.
-    canonical_alias: for a login whose account has several names: resolves the tried name before the credentials are
-        checked. Attempts are counted by the result instead, unless it is empty. It must not write.
-    lockout: whether a name is locked after too many failed attempts.
-    asks_outside: whether its expensive work is waiting for another server: then it keeps no password and no signature
-        waiting, however slow that server is.
-    frees: whether this write makes room, or needs none to speak of: it goes on when the disks are nearly full.
-    action: what is done in place of the handler (`actions.py`). For the core's own engines only.
+    help: a one-sentence description.
+    fields: the parameters, by name.
+    free_form: accept undeclared parameters unchanged instead of rejecting them.
+    writes: this READ or LIST may write or request a lease, so it runs on the leader like a write.
+    reads: this UPDATE normally changes nothing, like encryption, so any node serves it as a read. If it does write, it
+        is re-evaluated as a write. The same applies to a READ with this flag.
+    in_turn: serialize requests for the same object (mount and captures). Set it to False if requests rarely touch the
+        same record, so that a slow one blocks no others; conflicts are then re-evaluated. It can also be a function
+        that returns the lock key from stored state, or "" for no lock.
+    alias: for a login, returns the username by which failures (Unauthenticated) are counted, or "". Logins with the
+        same name are serialized, and each mount's logins are limited, so they cannot block writes.
+    canonical_alias: for a login whose account has several names, resolves the name before the credentials are checked.
+        Failures are counted under a non-empty result. It must not write.
+    lockout: lock a username out after too many failures.
+    asks_outside: its `compute` calls wait for another server. They use a separate pool, so a slow server does not delay
+        password hashing or signing.
+    frees: this write frees space or needs almost none, so it is allowed when the disks are nearly full.
+    action: runs instead of the handler (`actions.py`). For the core's own engines only.
     """
 
     handler: Handler
@@ -100,25 +97,25 @@ class OperationSpec:
 
 @dataclass(frozen=True)
 class PathSpec:
-    """A pattern and its operations.
+    """A path pattern and its operations.
 
-    pattern: segments separated by "/", none for the mount itself; `{name}` captures one segment, `{name...}` (last
-        only) the rest of the path, which may be empty for LIST and must not be for anything else. Captured values hold
-        no empty segment, no "." or "..", and no control character; the router refuses such paths before a handler sees
-        them. CREATE and UPDATE fall back to each other when only one is declared.
-    captures: help for each captured name.
-    sudo: whether the path also needs the capability "sudo".
-    caseless: whether upper case in what is captured counts as lower case. The policies must allow the path in lower
-        case, too, so that no other spelling passes by a rule.
-    exists: whether what a request is about is there: then a write to it needs the capability "update", else "create";
-        without it, a write always needs "update", as Vault's.
-    tree: whether its handlers are given the whole tree in place of a view. For the core's own engines only.
-    unauthenticated: whether it is open to whoever has no token, as a login is. No policy is asked; it is audited.
-    own: whether they are given the part of the tree that belongs to the calling token. For the core's own engines only.
-    every_token: whether it is open to every valid token whatever its policies, and a read of it takes no use of the
-        token: the handler shows what the token may see. For the core's own engines only.
-    serves: what it is about, in a few words, where a service with messages of its own is for that: a request of that
-        service is refused by every path that does not say the same.
+    pattern: segments separated by "/", or "" for the mount itself. `{name}` captures one segment. `{name...}`, only at
+        the end, captures the rest, which may be empty only for LIST. The router rejects paths with an empty segment,
+        ".", ".." or a control character.
+    operations: if only one of CREATE and UPDATE is declared, it serves both.
+    captures: the help for each capture.
+    sudo: the path also requires the "sudo" capability.
+    caseless: captures are case-insensitive. The policies must also allow the lowercase path, so that another spelling
+        cannot bypass a rule.
+    exists: returns whether the target exists. A write then requires "update" if it does and "create" if not. Without
+        this function a write always requires "update", as in Vault.
+    tree: handlers receive the whole storage tree instead of a view. For the core's own engines only.
+    unauthenticated: the path requires no token, like a login. Policies are not checked, but requests are audited.
+    own: handlers receive the calling token's private storage. For the core's own engines only.
+    every_token: every valid token may use the path, and a read consumes no token use; the handler filters what it
+        returns. For the core's own engines only.
+    serves: names the API that the path implements. A request from a typed service is rejected unless its `needs`
+        matches.
     """
 
     pattern: str
@@ -136,8 +133,10 @@ class PathSpec:
 
 
 class Engine(Protocol):
-    """A secret engine or auth method. An auth method also has `kind = "auth"`. Each has `help`, a sentence that says
-    what it is."""
+    """A secrets engine or an auth method.
+
+    Each also has `help`, a one-sentence description. An auth method also has `kind = "auth"`.
+    """
 
     @property
     def type(self) -> str:
@@ -145,13 +144,12 @@ class Engine(Protocol):
         ...
 
     def paths(self) -> Sequence[PathSpec]:
-        """All paths; the first whose pattern matches serves the request."""
+        """Return all paths. The first matching pattern serves a request."""
         ...
 
 
 class LoginRefused(Unauthenticated):
-    """An auth method does not let somebody in. They learn the message and no more; `why` goes to the node's log, and
-    quotes no secret."""
+    """A rejected login. The client sees only the message; `why` goes to the node's log and must not contain secrets."""
 
     def __init__(self, message: str, *, why: str) -> None:
         super().__init__(message)
@@ -159,44 +157,52 @@ class LoginRefused(Unauthenticated):
 
 
 class RenewsLogins(Protocol):
-    """An auth method that is asked when a token that came of it is renewed. One that is not of this form lets every
-    token be renewed within its own bounds."""
+    """An auth method that re-checks a login when its token is renewed.
+
+    Without this hook, tokens can be renewed up to their own limits.
+    """
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """What a login would give now to whoever has a token with this metadata, and what else was `known` of its
-        login; None when it would be refused."""
+        """Return the login that the token's holder would get now, or None if it would be rejected.
+
+        metadata: the token's metadata, merged with the `known` data of its login.
+        """
         ...
 
 
 class RenewsHolders(Protocol):
-    """An auth method that wants to know who asks for a renewal, too, such as by the certificate that they show. Asked
-    in place of `RenewsLogins.login_now`."""
+    """An auth method whose renewal check needs the request, for example its client certificate.
+
+    This hook is called instead of `RenewsLogins.login_now`.
+    """
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """See RenewsLogins. ctx: of the renewal."""
+        """Like `RenewsLogins.login_now`. ctx: the context of the renewal request."""
         ...
 
 
 class TakesCertificates(Protocol):
-    """An auth method that people and programs show client certificates to."""
+    """An auth method that authenticates TLS client certificates."""
 
     async def authorities(self, view: StorageView) -> Sequence[str]:
-        """Whose certificates the port is to take (PEM). Others end in the handshake."""
+        """Return the PEM CA certificates that the listener must accept.
+
+        Other client certificates fail the handshake.
+        """
         ...
 
 
 class TakesOptions(Protocol):
-    """An engine whose mounts have options. One that is not of this form takes none."""
+    """An engine whose mounts accept options. Without this protocol, options are rejected."""
 
     def check_options(self, options: Mapping[str, str]) -> None:
-        """Raise InvalidArgument, with the field "options", for options that the engine does not take."""
+        """Raise InvalidArgument for the field "options" if the options are invalid."""
         ...
 
     def check_change(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
-        """Raise InvalidArgument, with the field "options", where a mount cannot go from some options to others. May be
-        left out: then it can."""
+        """Raise InvalidArgument for the field "options" if a mount cannot make this change. Optional."""
         ...
 
 
@@ -204,14 +210,14 @@ class HasVariants(Protocol):
     """An engine whose paths depend on a mount's options."""
 
     def variant(self, options: Mapping[str, str]) -> Engine:
-        """The engine that serves a mount with these options: one of a few, made once."""
+        """Return the engine for a mount with these options. It must be one of a few reused instances."""
         ...
 
 
 def act(run: Run, help: str, fields: Mapping[str, Field] | None = None, **how: Any) -> OperationSpec:  # noqa: A002
-    """An operation that is an action. how: see Action."""
+    """Declare an operation that is an action. how: the other fields of Action."""
     return OperationSpec(_in_a_transaction, help, fields or {}, action=Action(run, **how))
 
 
 async def _in_a_transaction(ctx: HandlerContext, view: StorageView) -> NoReturn:  # noqa: ARG001
-    raise AssertionError("an action was taken for a handler")
+    raise AssertionError("an action was run as a handler")

@@ -1,8 +1,8 @@
-"""The members of a request's data as an operation declares them: once, for reading, checking, help and OpenAPI.
+"""Parameter declarations, which drive parsing, validation, help and OpenAPI.
 
-A `Field` turns what was sent into what the handler gets, as forgiving as Vault: commands send numbers, booleans and
-lists as strings. null stands for a member that was not sent, and the handler gets the field's `default` for it. Every
-refusal is an InvalidArgument that names the member by its declared name and never repeats what was sent. Pure.
+A `Field` converts a request value for the handler as leniently as Vault does, because the CLI sends numbers, booleans
+and lists as strings. null is the same as an omitted parameter, which gets the field's `default`. Every error is an
+InvalidArgument that names the declared parameter and never includes the value.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ INTEGER_MAX = 2**63 - 1
 """The largest integer that is accepted unless a field says otherwise."""
 
 DURATION_S_MAX = 100 * 366 * 86_400
-"""The longest duration, in seconds: about a century."""
+"""The maximum duration in seconds: about a century."""
 
 _DECIMAL = re.compile(r"[0-9]{1,19}", re.ASCII)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Field(ABC):
-    """One member. Subclass it for a form of your own: `read` and `schema` are all that there is to it.
+    """The declaration of one parameter. To add a type, subclass it and implement `read` and `schema`.
 
-    help: a sentence.
-    required: refused when it is not sent, or sent empty.
-    default: what the handler gets when it is not sent; never changed.
-    secret: whether its value is one; shown in help and in the OpenAPI document.
-    deprecated: what to send instead; empty for a member that is not deprecated.
+    help: a one-sentence description.
+    required: reject a request that omits the parameter or sends it empty.
+    default: the value for an omitted parameter. It must not be modified.
+    secret: the value is sensitive. Help and the OpenAPI document say so.
+    deprecated: the name of the replacement; empty if the parameter is not deprecated.
     """
 
     help: str = field(kw_only=False)
@@ -45,27 +45,27 @@ class Field(ABC):
     deprecated: str = ""
 
     kind: ClassVar[str] = "any"
-    """The name of the form, for people."""
+    """The type's name in help."""
 
     @abstractmethod
     def read(self, value: Any, name: str) -> Any:
-        """What the handler gets for a value that is not null. name: how a refusal calls the member.
-
-        Raises InvalidArgument, which never repeats the value."""
+        """Parse a non-null value. Raises InvalidArgument without including the value. name: the parameter's name in
+        errors.
+        """
 
     @abstractmethod
     def schema(self) -> dict[str, Any]:
-        """The JSON schema (2020-12) of what may be sent, without help and default."""
+        """Return the JSON Schema (2020-12) of accepted values, without the description and default."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Text(Field):
-    """A string; "" when it is not sent.
+    """A string; "" if omitted.
 
-    bytes_max: of UTF-8.
-    choices: the only ones allowed beside "", if any.
-    pattern: what it must match whole, unless it is empty.
-    rule: says so in words, after "must be".
+    bytes_max: the maximum length in UTF-8 bytes.
+    choices: the allowed values besides "", if restricted.
+    pattern: a regular expression that a non-empty value must match completely.
+    rule: describes the pattern in errors, after "must be".
     """
 
     default: Any = ""
@@ -76,7 +76,6 @@ class Text(Field):
     kind: ClassVar[str] = "string"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
         if not isinstance(value, str):
             raise InvalidArgument(f"{name} must be a string", field=name)
         if len(value) * 4 > self.bytes_max and len(value.encode(errors="surrogatepass")) > self.bytes_max:
@@ -88,39 +87,37 @@ class Text(Field):
         return value
 
     def schema(self) -> dict[str, Any]:
-        found: dict[str, Any] = {"type": "string"}
+        result: dict[str, Any] = {"type": "string"}
         if self.choices:
-            found["enum"] = [*self.choices] if self.required else ["", *self.choices]
+            result["enum"] = [*self.choices] if self.required else ["", *self.choices]
         if self.secret:
-            found["format"] = "password"
-        return found
+            result["format"] = "password"
+        return result
 
 
 @dataclass(frozen=True, kw_only=True)
 class Integer(Field):
-    """An integer, or its decimal digits in a string; None when it is not sent."""
+    """An integer, or a decimal string; None if omitted."""
 
     minimum: int = 0
     maximum: int = INTEGER_MAX
     kind: ClassVar[str] = "integer"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: an int."""
         return _integer(value, name, self.minimum, self.maximum)
 
     def schema(self) -> dict[str, Any]:
-        found: dict[str, Any] = {"type": "integer", "minimum": self.minimum}
-        return found if self.maximum == INTEGER_MAX else found | {"maximum": self.maximum}
+        result: dict[str, Any] = {"type": "integer", "minimum": self.minimum}
+        return result if self.maximum == INTEGER_MAX else result | {"maximum": self.maximum}
 
 
 @dataclass(frozen=True, kw_only=True)
 class Boolean(Field):
-    """A boolean, or "true" or "false" in a string; None when it is not sent."""
+    """A boolean, or the string "true" or "false"; None if omitted."""
 
     kind: ClassVar[str] = "boolean"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a bool."""
         if isinstance(value, bool):
             return value
         if isinstance(value, str) and value.lower() in ("true", "false"):
@@ -133,15 +130,17 @@ class Boolean(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Duration(Field):
-    """A number of seconds, or Go's form such as "3h25m19s" (also "30d"); None when it is not sent. maximum: in seconds.
-    exact: whether fractions of a second count; else they are cut off."""
+    """A number of seconds, or a Go duration such as "3h25m19s" (also "30d"); None if omitted.
+
+    maximum: in seconds. exact: keep fractions of a second instead of truncating them.
+    """
 
     maximum: int = DURATION_S_MAX
     exact: bool = False
     kind: ClassVar[str] = "duration"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: an int, in seconds; a float when it is exact."""
+        """Return seconds: an int, or a float if `exact` is set."""
         seconds: int | float
         if isinstance(value, str) and (given := parse_seconds(value, bare=False)) is not None:
             seconds = float(given) if self.exact else int(given)
@@ -161,8 +160,10 @@ class Duration(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Texts(Field):
-    """A list of strings, or strings separated by commas, none empty: a tuple, () when it is not sent. distinct: whether
-    each counts once. choices: the only ones allowed, if any."""
+    """A list of strings or a comma-separated string, parsed to a tuple without empty items; () if omitted.
+
+    distinct: remove duplicates. choices: the allowed values, if restricted.
+    """
 
     default: Any = ()
     count_max: int = 1000
@@ -171,16 +172,15 @@ class Texts(Field):
     kind: ClassVar[str] = "list of strings"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
         items = [item.strip() for item in value.split(",", self.count_max)] if isinstance(value, str) else value
         if not isinstance(items, list | tuple) or not all(isinstance(item, str) for item in items):
             raise InvalidArgument(f"{name} must be a list of strings", field=name)
         if len(items) > self.count_max:
-            raise InvalidArgument(f"{name} holds over {self.count_max} strings", field=name)
-        found = tuple(item for item in (dict.fromkeys(items) if self.distinct else items) if item)
-        if self.choices and not set(found) <= set(self.choices):
-            raise InvalidArgument(f"{name} may hold {', '.join(self.choices)}", field=name)
-        return found
+            raise InvalidArgument(f"{name} has over {self.count_max} strings", field=name)
+        result = tuple(item for item in (dict.fromkeys(items) if self.distinct else items) if item)
+        if self.choices and not set(result) <= set(self.choices):
+            raise InvalidArgument(f"{name} may contain only {', '.join(self.choices)}", field=name)
+        return result
 
     def schema(self) -> dict[str, Any]:
         item: dict[str, Any] = {"type": "string"} | ({"enum": [*self.choices]} if self.choices else {})
@@ -189,7 +189,7 @@ class Texts(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Integers(Field):
-    """A list of integers, one integer, or integers separated by commas: a list, [] when it is not sent."""
+    """A list of integers, one integer or a comma-separated string, parsed to a tuple; () if omitted."""
 
     default: Any = ()
     minimum: int = 0
@@ -198,7 +198,6 @@ class Integers(Field):
     kind: ClassVar[str] = "list of integers"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of int."""
         if value == "":
             return ()
         if isinstance(value, str):
@@ -206,7 +205,7 @@ class Integers(Field):
         else:
             items = value if isinstance(value, list) else [value]
         if len(items) > self.count_max:
-            raise InvalidArgument(f"{name} holds over {self.count_max} numbers: send several requests", field=name)
+            raise InvalidArgument(f"{name} has over {self.count_max} numbers: send several requests", field=name)
         return tuple(_integer(item, name, self.minimum, self.maximum) for item in items)
 
     def schema(self) -> dict[str, Any]:
@@ -215,12 +214,12 @@ class Integers(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Object(Field):
-    """A JSON object: a dict, None when it is not sent.
+    """A JSON object, parsed to a dict; None if omitted.
 
-    members: the only ones that it may have, read as the request's own; None for any.
-    values: the form of every value; None for any.
-    count_max: how many members at most.
-    key_bytes_max: of a name.
+    members: the allowed fields, parsed like request parameters; None for any.
+    values: the type of every value; None for any.
+    count_max: the maximum number of keys.
+    key_bytes_max: the maximum length of a key.
     """
 
     members: Mapping[str, Field] | None = None
@@ -230,16 +229,15 @@ class Object(Field):
     kind: ClassVar[str] = "object"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a dict."""
         if not isinstance(value, dict):
             raise InvalidArgument(f"{name} must be a JSON object", field=name)
         if self.members is not None:
             return parse(value, self.members, within=name)
         if self.count_max is not None and len(value) > self.count_max:
-            raise InvalidArgument(f"{name} has over {self.count_max} members", field=name)
+            raise InvalidArgument(f"{name} has over {self.count_max} keys", field=name)
         longest = self.key_bytes_max
         if longest is not None and any(not 0 < len(key.encode(errors="surrogatepass")) <= longest for key in value):
-            raise InvalidArgument(f"a member's name in {name} is empty or over {longest} bytes long", field=name)
+            raise InvalidArgument(f"a key in {name} is empty or over {longest} bytes long", field=name)
         if self.values is None:
             return value
         return {key: self._value(item, name) for key, item in value.items()}
@@ -253,15 +251,15 @@ class Object(Field):
     def schema(self) -> dict[str, Any]:
         if self.members is not None:
             return schema_of(self.members)
-        found: dict[str, Any] = {"type": "object"}
+        result: dict[str, Any] = {"type": "object"}
         if self.values is not None:
-            found["additionalProperties"] = self.values.schema()
-        return found
+            result["additionalProperties"] = self.values.schema()
+        return result
 
 
 @dataclass(frozen=True, kw_only=True)
 class Json(Field):
-    """Any JSON value but null; None when it is not sent."""
+    """Any JSON value except null; None if omitted."""
 
     kind: ClassVar[str] = "JSON"
 
@@ -274,14 +272,15 @@ class Json(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Base64(Field):
-    """Bytes, sent as base64 (RFC 4648, section 4), in lines or in one, as commands write it; None when they are not
-    sent. bytes_max: of what is decoded."""
+    """Bytes, sent as base64 (RFC 4648, section 4) with optional line breaks; None if omitted.
+
+    bytes_max: the maximum decoded length.
+    """
 
     bytes_max: int = 65_536
     kind: ClassVar[str] = "base64"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: bytes."""
         try:
             if not isinstance(value, str):
                 raise ValueError
@@ -291,7 +290,7 @@ class Base64(Field):
                 raise ValueError
             decoded = base64.b64decode(value, validate=True)
         except (ValueError, binascii.Error):
-            # Not chained: the cause may quote what was sent.
+            # Not chained: the cause may quote the value.
             raise InvalidArgument(f"{name} must be base64 of at most {self.bytes_max} bytes", field=name) from None
         return decoded
 
@@ -307,12 +306,14 @@ def parse(
     within: str = "",
     path: str = "",
 ) -> dict[str, Any]:
-    """The members as declared, each there, and with `free_form` the others as they came.
+    """Parse request data: every declared parameter and, with `free_form`, the undeclared ones unchanged.
 
-    within: the member whose own members these are. path: the request's. Raises InvalidArgument naming the member; one
-    that is not declared is not named, for who forgets a level of nesting sends the names inside a secret here. One that
-    is not declared and asks for nothing (null, false, 0 or empty), or says again what stands in the path, is left out:
-    Vault's clients send all that they know."""
+    within: the parent parameter, for a nested object. path: the request's path.
+
+    Raises InvalidArgument that names the parameter. An undeclared parameter is never named, because a client that
+    forgets a level of nesting sends a secret's keys here. An undeclared parameter that is empty (null, false, 0 or "")
+    or repeats part of the path is ignored, because Vault's clients send every parameter that they know.
+    """
     if not free_form and any(
         value and not stands_in(path, value) for name, value in data.items() if name not in declared
     ):
@@ -320,7 +321,7 @@ def parse(
         raise InvalidArgument(
             f"{within} takes: {takes}"
             if within
-            else f"the request has a member that the operation does not take; it takes: {takes}",
+            else f"the request has an unsupported parameter; the operation takes: {takes}",
             field=within or "data",
         )
     parsed: dict[str, Any] = dict(data) if free_form else {}
@@ -339,19 +340,19 @@ def parse(
 
 
 def stands_in(path: str, value: Any) -> bool:
-    """Whether a value only says again what stands in the request's path."""
+    """Return whether a value only repeats segments of the request's path."""
     return isinstance(value, str) and f"/{value.strip('/')}/" in f"/{path}/"
 
 
 def default_of(field: Field) -> Any:
-    """What counts when a member is not sent, as JSON has it."""
+    """Return a field's default as a JSON value."""
     if isinstance(field.default, bytes):
         return base64.b64encode(field.default).decode()
     return list(field.default) if isinstance(field.default, tuple) else field.default
 
 
 def schema_of(declared: Mapping[str, Field], *, free_form: bool = False) -> dict[str, Any]:
-    """The JSON schema of an object with these members."""
+    """Return the JSON Schema of an object with these parameters."""
     properties: dict[str, Any] = {}
     for name, spec in declared.items():
         described = {**spec.schema(), "description": spec.help}
@@ -362,15 +363,15 @@ def schema_of(declared: Mapping[str, Field], *, free_form: bool = False) -> dict
         if spec.secret:
             described["writeOnly"] = True
         properties[name] = described
-    found: dict[str, Any] = {"type": "object", "properties": properties, "additionalProperties": free_form}
+    result: dict[str, Any] = {"type": "object", "properties": properties, "additionalProperties": free_form}
     required = [name for name, spec in declared.items() if spec.required]
-    return found | ({"required": required} if required else {})
+    return result | ({"required": required} if required else {})
 
 
 def missing(spec: Field, name: str, within: str = "") -> InvalidArgument:
-    """The refusal of a request without a required member. within: see `parse`."""
-    named = f"{within}.{name}" if within else name
-    return InvalidArgument(f"{named} is missing: {spec.help[:1].lower()}{spec.help[1:]}", field=named)
+    """Return the error for a missing required parameter. within: the parent parameter, if any."""
+    full_name = f"{within}.{name}" if within else name
+    return InvalidArgument(f"{full_name} is missing: {spec.help[:1].lower()}{spec.help[1:]}", field=full_name)
 
 
 def _integer(value: object, name: str, minimum: int, maximum: int) -> int:

@@ -1,4 +1,4 @@
-"""Records by name, as most engines have them: roles, connections, libraries. How they are listed, read and deleted."""
+"""Named records, such as roles or connections, with standard list, read and delete operations."""
 
 from __future__ import annotations
 
@@ -16,17 +16,20 @@ R = TypeVar("R", bound=Record)
 
 
 class Folder(Generic[R]):
-    """The records at <path>/<name>. An engine that does one of these things in a way of its own has a subclass.
+    """The records at <path>/<name>. Subclass it to customize an operation.
 
-    one: what an error calls one of them. name: what the help calls its name. tree: whether names may have several
-    segments. capture: what paths call the name."""
+    one: the noun for one record in errors.
+    name: the help for the name capture.
+    tree: whether names may have several segments.
+    capture: the name of the path capture.
+    """
 
     def __init__(
         self,
         path: str,
         kind: type[R],
         one: str = "role",
-        name: str = "The role's name.",
+        name: str = "Name of the role.",
         *,
         tree: bool = False,
         capture: str = "name",
@@ -44,11 +47,11 @@ class Folder(Generic[R]):
         about: str,
         *,
         several: str = "The roles.",
-        reading: str = "Read it.",
-        deletion: str = "Delete it.",
+        reading: str = "Read a role.",
+        deletion: str = "Delete a role.",
         patch: OperationSpec | None = None,
     ) -> tuple[PathSpec, ...]:
-        """The path of all, and that of each. The texts are their help."""
+        """Return the list path and the record path. The string arguments are their help."""
         operations = {
             Operation.READ: OperationSpec(self.read, reading),
             Operation.UPDATE: write,
@@ -57,7 +60,7 @@ class Folder(Generic[R]):
         if patch is not None:
             operations[Operation.PATCH] = patch
         if self._tree:
-            operations[Operation.LIST] = OperationSpec(self.names, "List them.", PAGING)
+            operations[Operation.LIST] = OperationSpec(self.names, "List the names.", PAGING)
             return (PathSpec(f"{self.path}/{{{self._capture}...}}", operations, about, captures=self.captures),)
         return (
             self.list_path(self.path, several),
@@ -65,55 +68,55 @@ class Folder(Generic[R]):
         )
 
     def list_path(self, path: str, several: str) -> PathSpec:
-        """A path that lists them."""
-        return PathSpec(path, {Operation.LIST: OperationSpec(self.names, "List them.", PAGING)}, several)
+        """Return a path that lists the records."""
+        return PathSpec(path, {Operation.LIST: OperationSpec(self.names, "List the names.", PAGING)}, several)
 
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Their names."""
+        """List the record names."""
         names, warnings = await names_in(ctx, view, ctx.path if self._tree else self.path)
         return Response(data={"keys": names}, warnings=warnings)
 
     async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """One of them, as `shown`."""
+        """Read a record, in the format of `shown`."""
         return Response(data=self.shown(ctx.fields[self._capture], await self.existing(ctx, view)))
 
     def shown(self, name: str, record: R) -> dict[str, Any]:  # noqa: ARG002
-        """What a READ answers: the record as it was written."""
+        """Return the response data for a record: by default, all its fields."""
         return members(record)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Delete one, if it is there. What was given by it stays until its leases end."""
-        view.delete(self._at(ctx))
+        """Delete a record if it exists. Secrets issued from it remain until their leases end."""
+        view.delete(self._record_path(ctx))
         return Response()
 
     def save(self, ctx: HandlerContext, view: StorageView, record: R) -> None:
-        """Store the one that a request names."""
-        save(view, self._at(ctx), record)
+        """Store a record under the request's name."""
+        save(view, self._record_path(ctx), record)
 
     async def find(self, ctx: HandlerContext, view: StorageView) -> R | None:
-        """The one that a request names."""
-        return await find(view, self._at(ctx), self.kind)
+        """Return the record that the request names, or None."""
+        return await find(view, self._record_path(ctx), self.kind)
 
     async def existing(self, ctx: HandlerContext, view: StorageView) -> R:
-        """The same for a request that is about it. Raises NotFound."""
+        """Return the record that is the request's target. Raises NotFound."""
         record = await self.find(ctx, view)
         if record is None:
             raise NotFound(f"there is no such {self._one}")
         return record
 
     async def load(self, ctx: HandlerContext, view: StorageView) -> R:
-        """The same for a request that needs it. Raises InvalidArgument, which is how Vault's clients know it."""
+        """Return the record that the request depends on. Raises InvalidArgument, as Vault's clients expect."""
         record = await self.find(ctx, view)
         if record is None:
-            raise InvalidArgument(f"there is no such {self._one}: make it at {self.path}/<name>", field=self._capture)
+            raise InvalidArgument(f"there is no such {self._one}: create it at {self.path}/<name>", field=self._capture)
         return record
 
-    def _at(self, ctx: HandlerContext) -> str:
+    def _record_path(self, ctx: HandlerContext) -> str:
         return f"{self.path}/{ctx.fields[self._capture]}"
 
 
 def members(record: Any) -> dict[str, Any]:
-    """What a record holds, by name."""
-    shown = msgspec.structs.asdict(record)
-    del shown["format"]
-    return {key: list(value) if isinstance(value, tuple) else value for key, value in shown.items()}
+    """Return a record's fields by name, without `format`."""
+    fields = msgspec.structs.asdict(record)
+    del fields["format"]
+    return {key: list(value) if isinstance(value, tuple) else value for key, value in fields.items()}

@@ -1,5 +1,4 @@
-"""Forms of members that several engines have, whether a text is as a pattern says, and whether an address is in one of
-some networks."""
+"""Parameter types that several engines share, and helpers for glob patterns and CIDR blocks."""
 
 from __future__ import annotations
 
@@ -17,12 +16,11 @@ from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name
 
 POLICY_NAME_BYTES_MAX = 128
-"""The longest name of a policy, in bytes of UTF-8."""
+"""The maximum length of a policy name, in UTF-8 bytes."""
 
 
 def names_policy(name: str) -> bool:
-    """Whether a policy can have a name. Who was given another could ask for nothing: it is looked for with every
-    request."""
+    """Return whether a policy name is valid. A token with an invalid name would fail the lookup on every request."""
     return (
         name not in ("", ".", "..")
         and "/" not in name
@@ -32,7 +30,7 @@ def names_policy(name: str) -> bool:
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Whether a text is what a pattern says, in which each * stands for anything."""
+    """Return whether a string matches a pattern in which `*` matches anything."""
     parts = pattern.split("*")
     if len(parts) == 1:
         return pattern == text
@@ -40,15 +38,15 @@ def matches(pattern: str, text: str) -> bool:
         return False
     at, end = len(parts[0]), len(text) - len(parts[-1])
     for part in parts[1:-1]:
-        found = text.find(part, at, end)
-        if found < 0:
+        index = text.find(part, at, end)
+        if index < 0:
             return False
-        at = found + len(part)
+        at = index + len(part)
     return True
 
 
 def contained(remote_address: str, cidrs: Sequence[str]) -> bool:
-    """Whether "host:port" is in one of some networks; always when there are none."""
+    """Return whether "host:port" is in one of the CIDR blocks. An empty list allows every address."""
     if not cidrs:
         return True
     host = remote_address.rpartition(":")[0].strip("[]")
@@ -62,15 +60,15 @@ def contained(remote_address: str, cidrs: Sequence[str]) -> bool:
 
 
 def inside(cidr: str, bound: str) -> bool:
-    """Whether a network is part of another one."""
-    one, other = ipaddress.ip_network(cidr), ipaddress.ip_network(bound)
-    if isinstance(one, ipaddress.IPv4Network):
-        return isinstance(other, ipaddress.IPv4Network) and one.subnet_of(other)
-    return isinstance(other, ipaddress.IPv6Network) and one.subnet_of(other)
+    """Return whether a CIDR block is a subnet of another."""
+    item, other = ipaddress.ip_network(cidr), ipaddress.ip_network(bound)
+    if isinstance(item, ipaddress.IPv4Network):
+        return isinstance(other, ipaddress.IPv4Network) and item.subnet_of(other)
+    return isinstance(other, ipaddress.IPv6Network) and item.subnet_of(other)
 
 
 def common(first: tuple[str, ...], second: tuple[str, ...]) -> tuple[str, ...] | None:
-    """The networks that are in both of two lists, of which an empty one stands for all; None where there are none."""
+    """Return the intersection of two CIDR lists, or None if they are disjoint. An empty list means all addresses."""
     if not first or not second:
         return first or second
     both = [cidr for cidr in first if any(inside(cidr, bound) for bound in second)]
@@ -80,18 +78,17 @@ def common(first: tuple[str, ...], second: tuple[str, ...]) -> tuple[str, ...] |
 
 @dataclass(frozen=True, kw_only=True)
 class Policies(Texts):
-    """Names of policies, each once, in lower case and in order."""
+    """Policy names: lowercased, deduplicated and sorted."""
 
     count_max: int = 256
     kind: ClassVar[str] = "list of policies"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
         names = {text.strip().lower() for text in super().read(value, name)} - {""}
         if not all(map(names_policy, names)):
             raise InvalidArgument(
-                f"{name} must be names of policies: up to {POLICY_NAME_BYTES_MAX} bytes of printable characters without"
-                ' "/"',
+                f"{name} must be policy names of up to {POLICY_NAME_BYTES_MAX} bytes of printable characters"
+                ' without "/"',
                 field=name,
             )
         return tuple(sorted(names))
@@ -99,13 +96,12 @@ class Policies(Texts):
 
 @dataclass(frozen=True, kw_only=True)
 class Networks(Texts):
-    """Networks (RFC 4632); an address stands for itself alone."""
+    """CIDR blocks (RFC 4632). A plain address is a block with only that address."""
 
     count_max: int = 256
     kind: ClassVar[str] = "list of networks"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
         try:
             return tuple(str(ipaddress.ip_network(text, strict=False)) for text in super().read(value, name))
         except ValueError:
@@ -114,30 +110,31 @@ class Networks(Texts):
 
 @dataclass(frozen=True, kw_only=True)
 class Metadata(Field):
-    """Strings by name: an object, one as JSON in a string, or texts `name=value` as commands send them; None when they
-    are not sent. bytes_max: of all names and values together; key_bytes_max, value_bytes_max: of each."""
+    """A map of strings: an object, an object as a JSON string, or `name=value` strings from the CLI; None if omitted.
+
+    bytes_max: the limit for all keys and values together. key_bytes_max, value_bytes_max: the limits for each.
+    """
 
     count_max: int = 64
     bytes_max: int = 16 * 1024
     key_bytes_max: int = 16 * 1024
     value_bytes_max: int = 16 * 1024
-    kind: ClassVar[str] = "strings by name"
+    kind: ClassVar[str] = "map of strings"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a dict of str."""
-        given = _strings_by_name(value)
-        if given is None or not all(isinstance(text, str) for text in given.values()):
-            raise InvalidArgument(f"{name} must be strings by name", field=name)
-        if len(given) > self.count_max:
-            raise InvalidArgument(f"{name} may have {self.count_max} names", field=name)
-        sizes = [(_size(key), _size(text)) for key, text in given.items()]
+        mapping = _parse_mapping(value)
+        if mapping is None or not all(isinstance(text, str) for text in mapping.values()):
+            raise InvalidArgument(f"{name} must be a map of strings", field=name)
+        if len(mapping) > self.count_max:
+            raise InvalidArgument(f"{name} can have at most {self.count_max} keys", field=name)
+        sizes = [(_size(key), _size(text)) for key, text in mapping.items()]
         if not all(0 < key <= self.key_bytes_max for key, _ in sizes):
-            raise InvalidArgument(f"a name in {name} has 1 to {self.key_bytes_max} bytes", field=name)
+            raise InvalidArgument(f"a key in {name} must have 1 to {self.key_bytes_max} bytes", field=name)
         if not all(text <= self.value_bytes_max for _, text in sizes):
-            raise InvalidArgument(f"a value in {name} has up to {self.value_bytes_max} bytes", field=name)
+            raise InvalidArgument(f"a value in {name} can have at most {self.value_bytes_max} bytes", field=name)
         if sum(map(sum, sizes)) > self.bytes_max:
             raise InvalidArgument(f"{name} is over {self.bytes_max} bytes long", field=name)
-        return given
+        return mapping
 
     def schema(self) -> dict[str, Any]:
         return {
@@ -147,7 +144,7 @@ class Metadata(Field):
         }
 
 
-def _strings_by_name(value: Any) -> dict[str, Any] | None:
+def _parse_mapping(value: Any) -> dict[str, Any] | None:
     if isinstance(value, str) and value.lstrip().startswith("{"):
         try:
             value = json.loads(value)
@@ -155,8 +152,8 @@ def _strings_by_name(value: Any) -> dict[str, Any] | None:
             return None
     if isinstance(value, str):
         value = [value] if value else []
-    if isinstance(value, list | tuple) and all(isinstance(one, str) and "=" in one for one in value):
-        return dict(one.split("=", 1) for one in value)
+    if isinstance(value, list | tuple) and all(isinstance(item, str) and "=" in item for item in value):
+        return dict(item.split("=", 1) for item in value)
     return dict(value) if isinstance(value, dict) else None
 
 
@@ -166,7 +163,7 @@ def _size(text: str) -> int:
 
 @dataclass(frozen=True, kw_only=True)
 class Objects(Field):
-    """A list of objects, each with the same members: a tuple of dicts, () when it is not sent."""
+    """A list of objects with the same fields, parsed to a tuple of dicts; () if omitted."""
 
     default: Any = ()
     members: Mapping[str, Field]
@@ -185,15 +182,15 @@ class Objects(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Options(Object):
-    """Options by name, numbers and booleans as their text: a dict of str, None when they are not sent."""
+    """A map of options, with numbers and booleans converted to strings; None if omitted."""
 
-    kind: ClassVar[str] = "strings by name"
+    kind: ClassVar[str] = "map of strings"
 
     def read(self, value: Any, name: str) -> Any:
-        given = super().read(value, name)
-        if not all(isinstance(one, str | int | bool) for one in given.values()):
-            raise InvalidArgument(f"one of {name} is not a string, a number or a boolean", field=name)
-        return {key: str(one).lower() if isinstance(one, bool) else str(one) for key, one in given.items()}
+        mapping = super().read(value, name)
+        if not all(isinstance(item, str | int | bool) for item in mapping.values()):
+            raise InvalidArgument(f"a value in {name} is not a string, a number or a boolean", field=name)
+        return {key: str(item).lower() if isinstance(item, bool) else str(item) for key, item in mapping.items()}
 
     def schema(self) -> dict[str, Any]:
         return {"type": "object", "additionalProperties": {"type": ["string", "integer", "boolean"]}}
@@ -201,13 +198,12 @@ class Options(Object):
 
 @dataclass(frozen=True, kw_only=True)
 class JsonText(Text):
-    """A JSON object, as text or as it is: its text without spaces between members, "" for none."""
+    """A JSON object, sent as an object or as a string and parsed to compact JSON; "" if omitted."""
 
     bytes_max: int = 64 * 1024
     kind: ClassVar[str] = "JSON object"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
         if isinstance(value, str):
             text = super().read(value, name).removeprefix("\ufeff").strip()
             if not text:
@@ -223,12 +219,11 @@ class JsonText(Text):
 
 @dataclass(frozen=True, kw_only=True)
 class After(Text):
-    """Where a list goes on: the last name of the page before; "" for its beginning."""
+    """A list cursor: the last key of the previous page, or "" for the first page."""
 
-    help: str = field(default="The last of the page before.", kw_only=False)
+    help: str = field(default="The last key of the previous page.", kw_only=False)
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
         after = super().read(value, name)
         if after:
             _check_segments([after.removesuffix("/")], name)
@@ -237,19 +232,17 @@ class After(Text):
 
 @dataclass(frozen=True, kw_only=True)
 class PathPattern(Text):
-    """A path, or one with "*" at its end for all that begin so; "" for every path."""
+    """A path, optionally ending in the wildcard "*"; "" for every path."""
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
         return _path_pattern(super().read(value, name), name)
 
 
 @dataclass(frozen=True, kw_only=True)
 class PathPatterns(Texts):
-    """Several of them."""
+    """A list of path patterns."""
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
         return tuple(_path_pattern(path, name) for path in super().read(value, name))
 
 
@@ -258,7 +251,7 @@ def _path_pattern(path: str, name: str) -> str:
     if _size(path) > PATH_BYTES_MAX:
         raise InvalidArgument(f"{name} is over {PATH_BYTES_MAX} bytes long", field=name)
     if "*" in whole or path.startswith("/"):
-        raise InvalidArgument(f'{name} begins with no "/", and has a "*" at its end only', field=name)
+        raise InvalidArgument(f'{name} must not begin with "/", and may contain "*" only at the end', field=name)
     _check_segments(whole.split("/") if whole else (), name)
     return path
 
@@ -268,4 +261,4 @@ def _check_segments(segments: Sequence[str], name: str) -> None:
         try:
             check_name(segment)
         except InvalidArgument as error:
-            raise InvalidArgument(f"{name} cannot be: {error.message}", field=name) from None
+            raise InvalidArgument(f"{name} is invalid: {error.message}", field=name) from None

@@ -1,9 +1,9 @@
-"""What an engine that gives leases may offer: taking back, and prolonging, what it gave away.
+"""The lease hooks of a secrets engine: revocation and renewal of dynamic secrets.
 
-An engine gives a lease by answering with `Response(lease=NewLease(...))`, from an operation that writes. Both methods
-below are optional. Both may act on outside systems, and may be called again for the same lease, whether the call before
-was carried out, failed or was forgotten: they must be idempotent. They run for at most LEASE_CALL_S seconds; what
-they raise is a failure, of which only the kind of error is kept.
+An engine issues a lease by returning `Response(lease=NewLease(...))` from an operation that writes. The hooks are
+optional. They may change external systems and may be called again for the same lease after any outcome, so they must be
+idempotent. They run for at most LEASE_CALL_S seconds. Any exception is a failure, of which only the error class is
+stored.
 """
 
 from __future__ import annotations
@@ -18,23 +18,23 @@ from holdfast.core.request import NewLease
 from holdfast.proto.errors import HoldfastError
 
 LEASE_CALL_S = 30.0
-"""How long an engine may take over one lease, in seconds."""
+"""The timeout of a lease hook, in seconds."""
 
 PRIVATE_BYTES_MAX = 16 * 1024
-"""How much an engine may keep with a lease, in bytes of JSON."""
+"""The maximum size of a lease's private data, in bytes of JSON."""
 
 
 @dataclass(frozen=True)
 class LeaseContext:
-    """A lease, for the engine that gave it.
+    """A lease, as passed to the hooks of the engine that issued it.
 
-    private: what it kept with it.
-    issued: when it was given.
-    options: the mount's, as they were then.
-    increment_s: for a renewal, how long it is wanted to live from now; 0 when nothing was said.
-    ends: for a renewal, when the lease ends then on the terms that it has.
-    now: of the node that evaluates, UTC.
-    random_bytes: cryptographically secure.
+    private: the engine's data from `NewLease.private`.
+    issued: when the lease was issued.
+    options: the mount's options at that time.
+    increment_s: for a renewal, the requested TTL; 0 if none was requested.
+    ends: for a renewal, the new expiration under the lease's current terms.
+    now: the evaluating node's clock, in UTC.
+    random_bytes: a cryptographically secure source.
     """
 
     lease_id: str = field(repr=False)
@@ -48,34 +48,44 @@ class LeaseContext:
 
 
 class RevokesLeases(Protocol):
-    """An engine that has something to do when a lease ends. One that is not of this form lets it end.
+    """An engine with a revocation hook. Without one, its leases are simply deleted when they end.
 
-    One that does nothing else than read and write its view says `revokes_in_view = True`. Then many of its leases end
-    in one write, each by a call of its own that sees what the calls before it wrote."""
+    An engine whose hook touches only its view sets `revokes_in_view = True`. Many of its leases are then revoked in one
+    write, by separate calls that each see the earlier calls' writes.
+    """
 
     async def revoke(self, context: LeaseContext, view: StorageView, /) -> None:
-        """Take back what was given. What is put into the view takes effect together with the end of the lease, which
-        counts as revoked when this returns; else it is tried again, with growing pauses."""
+        """Revoke a lease's secret. Writes to the view commit together with the deletion of the lease.
+
+        If this raises, it is retried with exponential backoff.
+        """
         ...
 
 
 class RevokesManyLeases(RevokesLeases, Protocol):
-    """An engine for which taking back many leases at once costs less than one after the other, such as one that has a
-    connection to open for it. `revoke` has to be there, too: for one that many failed to end with."""
+    """An engine for which revoking in batches is cheaper, for example because it must open a connection.
+
+    It must also implement `revoke`, which is used for leases that a batch could not complete.
+    """
 
     async def revoke_many(
         self, contexts: Sequence[LeaseContext], view: StorageView, /
     ) -> Mapping[str, HoldfastError | None]:
-        """Take back what was given with some leases of a mount, within LEASE_CALL_S all together. Returns what became
-        of each, by `lease_id`: None when it is taken back, else what failed, which is tried again with growing pauses.
-        Those that there was no time for are left out, and come again soon. What is raised, all of them failed with."""
+        """Revoke several leases of one mount, within LEASE_CALL_S in total.
+
+        Return the result for each `lease_id`: None on success, or the error, which is retried with exponential backoff.
+        Omit leases that there was no time for; they are passed again soon. If this raises, all of them have failed.
+        """
         ...
 
 
 class RenewsLeases(Protocol):
-    """An engine that has something to do when a lease is renewed. One that is not of this form lets it be renewed."""
+    """An engine with a renewal hook. Without one, its leases are renewed without any call."""
 
     async def renew(self, context: LeaseContext, view: StorageView, /) -> NewLease | None:
-        """Prolong what was given. Returns other terms than before (ttl_s, max_ttl_s, renewable, private), or None to
-        keep them. What is put into the view takes effect together with the renewal."""
+        """Renew a lease's secret. Return new terms (ttl_s, max_ttl_s, renewable, private), or None to keep the old
+        ones.
+
+        Writes to the view commit together with the renewal.
+        """
         ...

@@ -132,7 +132,7 @@ async def names_in(ctx: HandlerContext, view: StorageView, folder: str) -> tuple
     else:
         page = await select_page(ctx, lambda after: scan(view, folder, after))
     if not page.keys:
-        raise NotFound("there are none")
+        raise NotFound("no entries found")
     return page.keys, page.warnings
 
 

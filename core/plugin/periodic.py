@@ -1,4 +1,4 @@
-"""What an engine may do by itself, without a request: a piece of work now and then, on the node that leads."""
+"""Periodic tasks: work that the leader runs for each mount of an engine, without a request."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from typing import Protocol
 from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 
 PERIOD_S_MIN = 10.0
-"""The shortest period, in seconds; a shorter one counts as this."""
+"""The minimum period in seconds. A shorter one is raised to this."""
 
 PERIODIC_CALL_S = 10.0
-"""How long one piece may take, in seconds."""
+"""The timeout of one step, in seconds."""
 
 
 @dataclass(frozen=True)
 class PeriodicContext:
-    """What a piece of work gets beside its view.
+    """The context of a periodic task.
 
-    now: of the node that leads, UTC.
-    random_bytes: cryptographically secure.
-    options: the mount's.
-    compute: for expensive work, as a handler's.
-    make_password: by the password policies of the mount's namespace.
+    now: the leader's clock, in UTC.
+    random_bytes: a cryptographically secure source.
+    options: the mount's options.
+    compute: runs expensive work in a thread.
+    make_password: generates a password from one of the namespace's password policies.
     """
 
     now: datetime
@@ -35,15 +35,17 @@ class PeriodicContext:
 
 
 class Periodic(Protocol):
-    """An engine that works by itself, mount by mount. One that is not of this form does not."""
+    """An engine with a periodic task."""
 
     @property
     def period_s(self) -> float:
-        """How long a mount rests when it has nothing more to do, in seconds."""
+        """The pause in seconds after a step that reports no more work."""
         ...
 
     async def periodic(self, context: PeriodicContext, view: StorageView, /) -> bool:
-        """Do a bounded piece (a page, say) and return whether there is more to do at once. What is put into the view
-        takes effect whole, as a request's writes do, or not at all when another write came in between or this node
-        leads no more; then it is done anew, here or elsewhere. A change of leader begins the period anew."""
+        """Do a bounded amount of work, such as one page, and return whether more is ready.
+
+        Writes to the view commit atomically. After a conflict or a leader change they are discarded and the step is
+        repeated, possibly on another node. A leader change restarts the period.
+        """
         ...

@@ -1,4 +1,4 @@
-"""What an engine stores: Structs with a `format`, which is 1, as msgpack."""
+"""Stores an engine's records: msgspec Structs with a `format` field, encoded as msgpack."""
 
 from __future__ import annotations
 
@@ -12,32 +12,34 @@ from holdfast.storage.decoding import MALFORMED, decode_record
 
 
 class Record(Protocol):
-    """A Struct that is stored."""
+    """A stored Struct."""
 
     @property
     def format(self) -> int:
-        """Of the record; this build writes and reads 1."""
+        """The record's format version. This release reads and writes 1."""
 
 
 R = TypeVar("R")
 
 
 async def find(view: StorageView, path: str, kind: type[R]) -> R | None:
-    """What is stored at a path. Raises Corruption."""
+    """Return the record at a path, or None. Raises Corruption."""
     return decoded(kind, await view.get(path))
 
 
 def decoded(kind: type[R], record: bytes | None) -> R | None:
-    """What a stored record says; None for none. Raises Corruption."""
-    return decode_record(record, kind, "a record of a mount")
+    """Decode a stored record; None stays None. Raises Corruption."""
+    return decode_record(record, kind, "a mount's record")
 
 
 def save(view: StorageView, path: str, record: Record) -> None:
-    """Store it. Raises InvalidArgument for one that could not be read again: a Struct takes members of any type when it
-    is made, and none but its own when it is read, which would end the node."""
+    """Store a record. Raises InvalidArgument if it could not be decoded again.
+
+    A Struct checks its field types only when it is decoded, and an undecodable record would stop the node.
+    """
     encoded = msgspec.msgpack.encode(record)
     try:
         msgspec.msgpack.decode(encoded, type=type(record))
     except MALFORMED:
-        raise InvalidArgument("a member of the request is of another type than what is kept of it") from None
+        raise InvalidArgument("a parameter has a type that cannot be stored in this record") from None
     view.put(path, encoded)

@@ -1,4 +1,4 @@
-"""Walking a view: every record below a path, a page at a time."""
+"""Recursive listing of a storage view, a page at a time."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ PAGE = 1000
 
 
 async def walk(view: StorageView, path: str, *, after: str = "", limit: int = PAGE) -> Sequence[str]:
-    """Up to `limit` paths of records at any depth below `path`, relative to it. A stable order, depth first, not
-    alphabetical; `after` is the last of the page before. Shows committed state only, and is no precondition.
+    """Return up to `limit` record paths at any depth below `path`, relative to it.
 
-    A page costs what it returns and the depth of the tree, however much there is. What comes or goes between two pages
-    may or may not be met; all else is met once."""
+    The order is stable and depth-first, not alphabetical; `after` is the last path of the previous page. The result
+    shows only committed state and is not a precondition. The cost depends on the page size and the tree's depth, not on
+    its size. Records created or deleted between pages may be missed; all others appear once.
+    """
     return (await read_page(scan_tree(view, path, after), limit)).keys
 
 

@@ -1,4 +1,4 @@
-"""The conformance kit: what every engine and auth method must hold to, as checks that its own tests can run."""
+"""The conformance kit: checks that an engine's or auth method's own tests run to verify the plug-in contract."""
 
 from holdfast.core.plugin.conformance.kit import Conformance
 from holdfast.core.plugin.conformance.memory import MemoryView

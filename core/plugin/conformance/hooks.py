@@ -1,7 +1,7 @@
-"""What holds for what an engine does without a request: taking back and prolonging leases, and periodic work.
+"""Conformance checks for an engine's hooks: lease revocation, lease renewal and periodic tasks.
 
-What a node does when it crashes, or leads no more, after an engine has acted and before that was committed: it forgets
-what was put into the view, and has the engine, made anew, do it again.
+A crash or leader change between a hook and its commit is simulated by discarding the view's writes and repeating the
+call on a new engine instance.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from holdfast.core.request import NewLease
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument
 
 PIECES_MAX = 1000
-"""How many pieces of periodic work the little that samples leave may take."""
+"""The maximum number of periodic steps for the data that the samples leave."""
 
 
 @dataclass(frozen=True)
-class _Given:
-    """A lease that a sample was given. view: as it was then."""
+class _IssuedLease:
+    """A lease that a sample received. view: the storage at that time."""
 
     sample: Sample
     number: int
@@ -38,7 +38,7 @@ class _Given:
     def context(self, options: Mapping[str, str], *, increment_s: int = 0) -> LeaseContext:
         return LeaseContext(
             lease_id=f"mount/{self.sample.path}/{self.number}",
-            private=json_codec.loads(json_codec.encode(self.lease.private, field="lease")),  # as it is kept
+            private=json_codec.loads(json_codec.encode(self.lease.private, field="lease")),  # round trip, as in storage
             issued=START,
             now=LATER,
             random_bytes=Randomness(f"lease {self.number}"),
@@ -50,14 +50,14 @@ class _Given:
 
 @dataclass(frozen=True)
 class Hooks:
-    """The checks of one engine. See Conformance."""
+    """The hook checks for one engine."""
 
     factory: Callable[[], Engine]
     trial: Trial
 
     @property
     def checks(self) -> tuple[Callable[[], None], ...]:
-        """All of them; those of what an engine does not do find nothing."""
+        """All hook checks. Those for hooks that the engine lacks pass trivially."""
         return (
             self.leases_are_given_on_terms_that_can_be_kept,
             self.leases_are_renewed_within_bounds,
@@ -73,150 +73,157 @@ class Hooks:
     # --- leases
 
     def leases_are_given_on_terms_that_can_be_kept(self) -> None:
-        """Durations are such, and what is kept with a lease is JSON of a bounded size. An engine that takes back or
-        prolongs has a sample that is given a lease."""
-        engine, given = self.factory(), self._given()
-        found = [f"{one.sample}: {fault}" for one in given for fault in _faults(one.lease)]
-        if given and getattr(engine, "kind", "secret") != "secret":
-            found.append("an auth method gives no leases: its tokens end by themselves")
-        if not given and (hasattr(engine, "revoke") or hasattr(engine, "renew")):
-            found.append("the engine has `revoke` or `renew`, and no sample is given a lease")
-        _raise(found)
+        """Check that lease TTLs are valid and private data is bounded JSON.
+
+        An engine with hooks needs a leased sample.
+        """
+        engine, leases = self.factory(), self._issued_leases()
+        failures = [f"{issued.sample}: {fault}" for issued in leases for fault in _faults(issued.lease)]
+        if leases and getattr(engine, "kind", "secret") != "secret":
+            failures.append("an auth method gives no leases: its tokens end by themselves")
+        if not leases and (hasattr(engine, "revoke") or hasattr(engine, "renew")):
+            failures.append("the engine has `revoke` or `renew`, and no sample is given a lease")
+        _raise(failures)
 
     def leases_are_renewed_within_bounds(self) -> None:
-        """Whatever is asked for, new terms hold to the lease's longest life. A refusal is one of the tree."""
-        found: list[str] = []
-        for one in self._given():
+        """Check that renewed terms respect the maximum TTL for any increment, and that errors are HoldfastErrors."""
+        failures: list[str] = []
+        for issued in self._issued_leases():
             renew = getattr(self.factory(), "renew", None)
-            if renew is None or not one.lease.renewable:
+            if renew is None or not issued.lease.renewable:
                 continue
             for increment_s in (0, 1, DURATION_S_MAX):
-                where = f"{one.sample}: renewing by {increment_s} s"
+                where = f"{issued.sample}: renewing by {increment_s} s"
                 try:
                     terms = asyncio.run(
-                        renew(one.context(self.trial.options, increment_s=increment_s), one.view.copy())
+                        renew(issued.context(self.trial.options, increment_s=increment_s), issued.view.copy())
                     )
                 except Exception as error:  # noqa: BLE001  (what is looked for)
-                    found += _no_refusal(where, error)
+                    failures += _unexpected_error(where, error)
                     continue
                 if terms is None:
                     continue
                 if not isinstance(terms, NewLease):
-                    found.append(f"{where} gives {type(terms).__name__}, neither a NewLease nor None")
+                    failures.append(f"{where} gives {type(terms).__name__}, neither a NewLease nor None")
                     continue
-                found += [f"{where}: {fault}" for fault in _faults(terms)]
-                longest_s = one.lease.max_ttl_s
+                failures += [f"{where}: {fault}" for fault in _faults(terms)]
+                longest_s = issued.lease.max_ttl_s
                 if longest_s and max(terms.ttl_s, terms.max_ttl_s) > longest_s:
-                    found.append(f"{where} goes beyond the {longest_s} s that the lease may live")
-        _raise(found)
+                    failures.append(f"{where} goes beyond the {longest_s} s that the lease may live")
+        _raise(failures)
 
     def leases_can_be_taken_back_again(self) -> None:
-        """What is gone counts as done: a second call succeeds, and brings nothing back."""
-        found: list[str] = []
-        for one in self._given():
-            view = one.view.copy()
-            found += self._revoke(one, view, "taking back")
+        """Check that revocation is idempotent: a second call succeeds and changes nothing."""
+        failures: list[str] = []
+        for issued in self._issued_leases():
+            view = issued.view.copy()
+            failures += self._revoke(issued, view, "taking back")
             view.commit()
             left = set(view.records)
-            found += self._revoke(one, view, "taking back what is gone")
+            failures += self._revoke(issued, view, "taking back what is gone")
             view.commit()
             if set(view.records) != left:
-                found.append(f"{one.sample}: taking back what is gone leaves other records")
-        _raise(found)
+                failures.append(f"{issued.sample}: taking back what is gone leaves other records")
+        _raise(failures)
 
     def a_crash_between_taking_back_and_the_commit_leaves_nothing(self) -> None:
-        """The engine acted, and its view was forgotten: another node's engine does it again, with the same end."""
-        found: list[str] = []
-        for one in self._given():
-            forgotten, kept = one.view.copy(), one.view.copy()
-            found += self._revoke(one, forgotten, "taking back")
-            found += self._revoke(one, kept, "taking back after a crash")
+        """Check that a revocation whose commit was lost gives the same result when another node repeats it."""
+        failures: list[str] = []
+        for issued in self._issued_leases():
+            forgotten, kept = issued.view.copy(), issued.view.copy()
+            failures += self._revoke(issued, forgotten, "taking back")
+            failures += self._revoke(issued, kept, "taking back after a crash")
             forgotten.commit()
             kept.commit()
             if kept.records != forgotten.records:
-                found.append(f"{one.sample}: taking back after a crash leaves other records")
-        _raise(found)
+                failures.append(f"{issued.sample}: taking back after a crash leaves other records")
+        _raise(failures)
 
     def leases_taken_back_in_view_need_nothing_else(self) -> None:
-        """One that says `revokes_in_view` does nothing beside it, and ends many leases in one write as one by one."""
+        """Check that an engine with `revokes_in_view` has no other effects, and that batching does not change the
+        result.
+        """
         if getattr(self.factory(), "revokes_in_view", False) is not True:
             return
-        given, found = self._given(), list[str]()
+        leases, failures = self._issued_leases(), list[str]()
         together, singly = self.trial.plain.view.copy(), self.trial.plain.view.copy()
         with NothingElse() as watch:
-            for one in given:
-                found += self._revoke(one, together, "taking back")
-                found += self._revoke(one, singly, "taking back")
+            for issued in leases:
+                failures += self._revoke(issued, together, "taking back")
+                failures += self._revoke(issued, singly, "taking back")
                 singly.commit()
         together.commit()
-        found += [f"`revokes_in_view` is said, and `revoke` did more: {event}" for event in sorted(watch.seen)]
+        failures += [f"`revokes_in_view` is said, and `revoke` did more: {event}" for event in sorted(watch.seen)]
         if together.records != singly.records:
-            found.append("leases that end in one write leave other records than those that end one by one")
-        _raise(found)
+            failures.append("leases that end in one write leave other records than those that end one by one")
+        _raise(failures)
 
     def leases_taken_back_in_one_call_end_as_one_by_one(self) -> None:
-        """What `revoke_many` leaves is what `revoke` does, and it says so of each lease."""
+        """Check that `revoke_many` has the same result as `revoke` and reports every lease."""
         engine: Any = self.factory()
-        given, found = self._given(), list[str]()
-        if not hasattr(engine, "revoke_many") or not given:
+        leases, failures = self._issued_leases(), list[str]()
+        if not hasattr(engine, "revoke_many") or not leases:
             return
         together, singly = self.trial.plain.view.copy(), self.trial.plain.view.copy()
-        contexts = [one.context(self.trial.options) for one in given]
-        for _ in range(2):  # a call that was forgotten, and the one after it
+        contexts = [issued.context(self.trial.options) for issued in leases]
+        for _ in range(2):  # a lost call, then its retry
             outcomes = asyncio.run(engine.revoke_many(contexts, together))
             if dict(outcomes) != dict.fromkeys(context.lease_id for context in contexts):
-                found.append("`revoke_many` does not say of each lease that it was taken back")
-        for one in given:
-            found += self._revoke(one, singly, "taking back")
+                failures.append("`revoke_many` does not say of each lease that it was taken back")
+        for issued in leases:
+            failures += self._revoke(issued, singly, "taking back")
         together.commit()
         singly.commit()
         if together.records != singly.records:
-            found.append("leases that end in one call leave other records than those that end one by one")
-        _raise(found)
+            failures.append("leases that end in one call leave other records than those that end one by one")
+        _raise(failures)
 
     def acts_are_undone_whatever_became_of_them(self) -> None:
-        """Taking back a lease leaves nothing outside: where a crash came before the act, where it came after it, and
-        where a node that stood still acts when the lease was taken back once already."""
-        found: list[str] = []
-        for one in self._given():
+        """Check that revocation leaves nothing external: after a crash before or after the side effect, and after a
+        late one.
+        """
+        failures: list[str] = []
+        for issued in self._issued_leases():
             for number, steps in enumerate((("revoke",), ("act", "revoke"), ("revoke", "act", "revoke"))):
-                view, before = one.view.copy(), self.trial.outside()
-                evaluated = self.trial.evaluate(self.factory(), one.sample, view, one.number, LATER, attempt=2 + number)
+                view, before = issued.view.copy(), self.trial.outside()
+                evaluated = self.trial.evaluate(
+                    self.factory(), issued.sample, view, issued.number, LATER, attempt=2 + number
+                )
                 response = asyncio.run(evaluated)
                 if response.act is None or response.lease is None:
                     break
                 view.commit()
-                again = _Given(one.sample, one.number, response.lease, view)
+                again = _IssuedLease(issued.sample, issued.number, response.lease, view)
                 for step in steps:
                     if step == "revoke":
-                        found += self._revoke(again, view, f"taking back after {', '.join(steps)}")
+                        failures += self._revoke(again, view, f"taking back after {', '.join(steps)}")
                         view.commit()
                     else:
                         asyncio.run(act(response, view, record=False))
                 if self.trial.outside() != before:
-                    found.append(f"{one.sample}: {', '.join(steps)} leaves something outside")
-        _raise(found)
+                    failures.append(f"{issued.sample}: {', '.join(steps)} leaves something outside")
+        _raise(failures)
 
-    def _given(self) -> list[_Given]:
+    def _issued_leases(self) -> list[_IssuedLease]:
         outcomes = zip(self.trial.samples, self.trial.plain.outcomes, strict=True)
         return [
-            _Given(sample, number, outcome.response.lease, outcome.after)
+            _IssuedLease(sample, number, outcome.response.lease, outcome.after)
             for number, (sample, outcome) in enumerate(outcomes)
             if outcome.response is not None and outcome.response.lease is not None
         ]
 
-    def _revoke(self, one: _Given, view: MemoryView, doing: str) -> Iterator[str]:
+    def _revoke(self, issued: _IssuedLease, view: MemoryView, doing: str) -> Iterator[str]:
         revoke = getattr(self.factory(), "revoke", None)
         try:
             if revoke is not None:
-                asyncio.run(revoke(one.context(self.trial.options), view))
+                asyncio.run(revoke(issued.context(self.trial.options), view))
         except Exception as error:  # noqa: BLE001  (what is looked for)
-            yield f"{one.sample}: {doing} raises {type(error).__name__}"
+            yield f"{issued.sample}: {doing} raises {type(error).__name__}"
 
     # --- periodic work
 
     def periodic_work_comes_to_an_end(self) -> None:
-        """It has a period, and says at last that there is no more to do."""
+        """Check that a periodic task has a period and eventually reports no more work."""
         engine = self.factory()
         if hasattr(engine, "periodic"):
             period_s = getattr(engine, "period_s", None)
@@ -225,25 +232,27 @@ class Hooks:
             self._work(again=False)
 
     def periodic_work_can_be_done_again(self) -> None:
-        """A piece that was forgotten is done again by another node, with the same end."""
+        """Check that a periodic step whose commit was lost gives the same result when another node repeats it."""
         if hasattr(self.factory(), "periodic") and self._work(again=False).records != self._work(again=True).records:
             raise NotConforming("periodic work that is done again leaves other records")
 
     def _work(self, *, again: bool) -> MemoryView:
-        """All pieces after the samples. again: each is forgotten once, and the engine made anew."""
+        """Run all periodic steps after the samples. again: discard each step once and repeat it on a new engine
+        instance.
+        """
         view, engine = self.trial.plain.view.copy(), self.factory()
         for number in range(PIECES_MAX):
             if again:
-                self._piece(engine, view, number)
+                self._run_step(engine, view, number)
                 view.discard()
                 engine = self.factory()
-            more = self._piece(engine, view, number)
+            more = self._run_step(engine, view, number)
             view.commit()
             if not more:
                 return view
         raise NotConforming(f"periodic work is not done after {PIECES_MAX} pieces")
 
-    def _piece(self, engine: Any, view: MemoryView, number: int) -> bool:
+    def _run_step(self, engine: Any, view: MemoryView, number: int) -> bool:
         context = PeriodicContext(now=LATER, random_bytes=Randomness(f"piece {number}"), options=self.trial.options)
         try:
             return bool(asyncio.run(engine.periodic(context, view)))
@@ -262,11 +271,11 @@ def _faults(lease: NewLease) -> Iterator[str]:
         yield f"what is kept with the lease cannot be: {error}"
 
 
-def _no_refusal(where: str, error: Exception) -> Iterator[str]:
+def _unexpected_error(where: str, error: Exception) -> Iterator[str]:
     if isinstance(error, Fatal) or not isinstance(error, HoldfastError):
         yield f"{where} raises {type(error).__name__}, no refusal"
 
 
-def _raise(found: list[str]) -> None:
-    if found:
-        raise NotConforming("\n".join(dict.fromkeys(found)))
+def _raise(failures: list[str]) -> None:
+    if failures:
+        raise NotConforming("\n".join(dict.fromkeys(failures)))

@@ -1,4 +1,4 @@
-"""What every engine and auth method must hold to, as checks that its own tests can run:
+"""Checks that every engine and auth method must pass, for use in its own tests:
 
     kit = Conformance(LedgerEngine, [Sample("update", "accounts/a", {"owner": "x"}), Sample("read", "accounts/a")])
 
@@ -6,8 +6,8 @@
     def test_the_ledger_conforms(check):
         check()
 
-A check raises NotConforming, which says what does not hold and where. Everything runs in memory, on a view that is as
-strict as the real one; time and randomness are the kit's. It needs no test framework.
+A failing check raises NotConforming, which lists each violation. Everything runs in memory, on a view as strict as the
+real one, with deterministic time and randomness. No test framework is required.
 """
 
 from __future__ import annotations
@@ -36,12 +36,12 @@ from holdfast.core.request import Operation
 from holdfast.proto.errors import Corruption, Fatal, HoldfastError, InvalidArgument
 
 CANARY = "canary-7f3a"
-"""What no answer to bad input may repeat."""
+"""A marker in invalid input that no error may echo."""
 
 TYPE_PATTERN = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 
 _CAPTURE = re.compile(r"\{([a-z_]+)(\.\.\.)?\}")
-_MEMBER = re.compile(r"[a-z][a-z0-9_]*")
+_PARAMETER_NAME = re.compile(r"[a-z][a-z0-9_]*")
 
 _MALFORMED: tuple[Any, ...] = (
     CANARY,
@@ -60,18 +60,19 @@ _MALFORMED: tuple[Any, ...] = (
 )
 
 _TOO_LONG = CANARY * 90_000
-"""The core refuses it before any handler runs."""
+"""A value that the core rejects before any handler runs."""
 
 
 class Conformance:
-    """The checks of one engine. factory: makes it. samples: requests that use every operation once at least.
+    """The conformance checks for one engine.
 
-    options: of the mount.
-    prepare: what must be stored before the first sample.
-    context: changes what handlers are given, for an engine that needs a caller of its own.
-    unused: operations that no sample uses, as "update x/{name}".
-    outside: what there is in the outside system that `factory` hands to the engine, as something that can be compared
-        and does not change by itself.
+    factory: creates the engine.
+    samples: requests that together use every operation.
+    options: the mount's options.
+    prepare: stores any data needed before the first sample.
+    context: modifies the handler context, for an engine that needs a specific caller.
+    unused: operations that no sample uses, such as "update x/{name}".
+    outside: returns a comparable snapshot of the fake external system that `factory` gives to the engine.
     """
 
     def __init__(
@@ -93,7 +94,7 @@ class Conformance:
 
     @property
     def declaration_checks(self) -> tuple[Callable[[], None], ...]:
-        """Those that need no samples: for an engine that cannot be served by a view in memory."""
+        """The checks that need no samples, for an engine that cannot run on an in-memory view."""
         return (
             self.declarations_are_well_formed,
             self.everything_has_help,
@@ -102,7 +103,7 @@ class Conformance:
 
     @property
     def checks(self) -> tuple[Callable[[], None], ...]:
-        """All checks, in the order in which they are best read when several fail."""
+        """All checks, with the most fundamental first."""
         return (
             *self.declaration_checks,
             self.samples_are_served_as_expected,
@@ -120,118 +121,125 @@ class Conformance:
 
     def check(self) -> None:
         """Run all checks. Raises NotConforming at the first that fails."""
-        for one in self.checks:
-            one()
+        for item in self.checks:
+            item()
 
     # --- declarations
 
     def declarations_are_well_formed(self) -> None:
-        """The type, the patterns, the members, and what is made of them."""
+        """Check the engine's type, patterns and parameters, and the OpenAPI document generated from them."""
         engine = self._factory()
-        found: list[str] = []
+        failures: list[str] = []
         if not TYPE_PATTERN.fullmatch(engine.type):
-            found.append("the type is not 1 to 64 lower-case letters, digits, _ and -")
+            failures.append("the type is not 1 to 64 lower-case letters, digits, _ and -")
         if getattr(engine, "kind", "secret") not in ("secret", "auth"):
-            found.append('kind is neither "secret" nor "auth"')
+            failures.append('kind is neither "secret" nor "auth"')
         specs = engine.paths()
         if not specs:
-            found.append("there are no paths")
+            failures.append("there are no paths")
         templates: set[str] = set()
         for spec in specs:
             try:
                 Pattern.compile(spec.pattern)
             except ValueError as error:
-                found.append(str(error))
+                failures.append(str(error))
             template = _CAPTURE.sub(lambda match: "{}" + (match[2] or ""), spec.pattern)
             if template in templates:
-                found.append(f"{spec.pattern}: an earlier pattern takes everything that this one matches")
+                failures.append(f"{spec.pattern}: an earlier pattern takes everything that this one matches")
             templates.add(template)
             if not spec.operations:
-                found.append(f"{spec.pattern}: there is no operation")
+                failures.append(f"{spec.pattern}: there is no operation")
             for operation, declared in spec.operations.items():
-                found += _members_at_fault(f"{operation} {spec.pattern}", declared)
-        if not found:
-            made = document([Mounted("mount/", engine.type, specs)], version="0")
+                failures += _invalid_parameters(f"{operation} {spec.pattern}", declared)
+        if not failures:
+            spec_document = document([Mounted("mount/", engine.type, specs)], version="0")
             try:
-                json.dumps(made, allow_nan=False)
+                json.dumps(spec_document, allow_nan=False)
             except (TypeError, ValueError):
-                found.append("a schema of a member is not JSON")
-        _raise(found)
+                failures.append("a schema of a member is not JSON")
+        _raise(failures)
 
     def everything_has_help(self) -> None:
-        """The engine, every path, every capture, every operation, every member."""
+        """Check that the engine and every path, capture, operation and parameter has help."""
         engine = self._factory()
-        found = [] if engine_help(engine) else ["the engine has no `help`"]
+        failures = [] if engine_help(engine) else ["the engine has no `help`"]
         for spec in engine.paths():
-            found += [] if spec.help else [f"{spec.pattern}: the path has no help"]
+            failures += [] if spec.help else [f"{spec.pattern}: the path has no help"]
             names = {name for name, _ in _CAPTURE.findall(spec.pattern)}
-            found += [f"{spec.pattern}: {{{name}}} has no help in `captures`" for name in names - spec.captures.keys()]
-            found += [
+            failures += [
+                f"{spec.pattern}: {{{name}}} has no help in `captures`" for name in names - spec.captures.keys()
+            ]
+            failures += [
                 f"{spec.pattern}: captures has {name}, which it does not" for name in spec.captures.keys() - names
             ]
             for operation, declared in spec.operations.items():
                 where = f"{operation} {spec.pattern}"
-                found += [] if declared.help else [f"{where}: the operation has no help"]
-                found += [f"{where}: {name} has no help" for name, one in declared.fields.items() if not one.help]
-        _raise(found)
+                failures += [] if declared.help else [f"{where}: the operation has no help"]
+                failures += [f"{where}: {name} has no help" for name, item in declared.fields.items() if not item.help]
+        _raise(failures)
 
     def malformed_members_are_refused_by_name_and_never_repeated(self) -> None:
-        """What is not declared is refused; what is declared is read or refused by its name."""
-        found: list[str] = []
+        """Check that undeclared parameters are rejected, and that errors name an invalid parameter without
+        echoing it."""
+        failures: list[str] = []
         for where, declared in _operations(self._factory()):
             if not declared.free_form:
-                _refused(found, f"{where}: a member that is not declared", declared, {CANARY: CANARY}, "data")
+                _refused(failures, f"{where}: a member that is not declared", declared, {CANARY: CANARY}, "data")
             for name, spec in declared.fields.items():
                 for value in (*_MALFORMED, _TOO_LONG):
                     try:
                         parse({name: value}, {name: spec})
                     except InvalidArgument as error:
                         if not (error.field or "").startswith(name):
-                            found.append(f"{where}: a malformed {name} is refused without naming it in `field`")
+                            failures.append(f"{where}: a malformed {name} is refused without naming it in `field`")
                         if CANARY in everything_shown(error):
-                            found.append(f"{where}: the refusal of {name} repeats what was sent")
+                            failures.append(f"{where}: the refusal of {name} repeats what was sent")
                     except Exception as error:  # noqa: BLE001  (what is looked for)
-                        found.append(f"{where}: a malformed {name} raises {type(error).__name__}, no error of the tree")
-        _raise(found)
+                        failures.append(
+                            f"{where}: a malformed {name} raises {type(error).__name__}, no error of the tree"
+                        )
+        _raise(failures)
 
     # --- behaviour
 
     def samples_are_served_as_expected(self) -> None:
-        """Every sample gives what it says, and answers are JSON."""
-        found: list[str] = []
+        """Check that every sample has its expected result, and that responses are JSON."""
+        failures: list[str] = []
         for sample, outcome in zip(self._samples, self._trial.plain.outcomes, strict=True):
             expected = "an answer" if sample.refused is None else sample.refused.__name__
             if sample.refused is None and outcome.error is not None:
-                found.append(f"{sample}: {expected} was expected, it raised {outcome.error!r}")
+                failures.append(f"{sample}: {expected} was expected, it raised {outcome.error!r}")
             elif sample.refused is not None and not isinstance(outcome.error, sample.refused):
-                found.append(f"{sample}: {expected} was expected, it gave {outcome.error or 'an answer'!r}")
+                failures.append(f"{sample}: {expected} was expected, it gave {outcome.error or 'an answer'!r}")
             elif outcome.response is not None:
                 data = outcome.response.data
                 try:
                     json_codec.check(data, field="data")
                 except InvalidArgument as error:
-                    found.append(f"{sample}: the answer is not JSON: {error}")
+                    failures.append(f"{sample}: the answer is not JSON: {error}")
                 for name, value in (sample.answers or {}).items():
                     if (data or {}).get(name, object()) != value:
-                        found.append(f"{sample}: the answer's {name} is not as expected")
-        _raise(found)
+                        failures.append(f"{sample}: the answer's {name} is not as expected")
+        _raise(failures)
 
     def samples_use_every_operation(self) -> None:
-        """The other checks show nothing of an operation that no sample uses."""
+        """Check that the samples use every operation, since the other checks cover only those."""
         engine = self._factory()
         used = set()
         for sample in self._samples:
             spec, declared, _ = self._trial.match(engine, sample)
-            used |= {f"{operation} {spec.pattern}" for operation, one in spec.operations.items() if one is declared}
+            used |= {f"{operation} {spec.pattern}" for operation, item in spec.operations.items() if item is declared}
         missing = {where for where, _ in _operations(engine)} - used - self._unused
         _raise([f"{where}: no sample uses it" for where in sorted(missing)])
 
     def handlers_meet_odd_values_with_an_error_of_the_tree(self) -> None:
-        """Each member of each sample is replaced by odd values of its own form: the handler serves or refuses them."""
-        _raise(asyncio.run(self._meet_odd_values(self._trial.plain.view)))
+        """Replace each parameter of each sample with unusual values, and check that the handler raises only
+        HoldfastErrors.
+        """
+        _raise(asyncio.run(self._try_odd_values(self._trial.plain.view)))
 
-    async def _meet_odd_values(self, before: MemoryView) -> list[str]:
-        found: list[str] = []
+    async def _try_odd_values(self, before: MemoryView) -> list[str]:
+        failures: list[str] = []
         engine = self._factory()
         for index, sample in enumerate(self._samples):
             _, declared, _ = self._trial.match(engine, sample)
@@ -240,32 +248,33 @@ class Conformance:
                 try:
                     await self._trial.evaluate(engine, odd, before.copy(), index, LATER)
                 except Fatal as error:
-                    found.append(f"{sample} with an odd {name}: {error!r}, but nothing is damaged")
+                    failures.append(f"{sample} with an odd {name}: {error!r}, but nothing is damaged")
                 except HoldfastError as error:
                     if CANARY in everything_shown(error):
-                        found.append(f"{sample} with an odd {name}: the refusal repeats what was sent")
+                        failures.append(f"{sample} with an odd {name}: the refusal repeats what was sent")
                 except Exception as error:  # noqa: BLE001  (what is looked for)
-                    found.append(f"{sample} with an odd {name}: raises {type(error).__name__}, no error of the tree")
-        return found
+                    failures.append(f"{sample} with an odd {name}: raises {type(error).__name__}, no error of the tree")
+        return failures
 
     def a_repeated_handler_has_one_effect(self) -> None:
-        """A handler whose first evaluation met a conflict does what it does without one."""
+        """Check that re-running a handler after a conflict does not change the result."""
         once, again = self._trial.plain, self._trial.run(conflict=True)
         _raise(_different("after a conflict", self._samples, once, again))
 
     def an_engine_keeps_nothing_outside_its_view(self) -> None:
-        """Another node's engine, or this one's after a restart, does the same."""
-        one, many = self._trial.plain, self._trial.run(restart=True)
-        _raise(_different("with an engine made anew for each request", self._samples, one, many))
+        """Check that a new engine instance, as on another node or after a restart, behaves the same."""
+        item, many = self._trial.plain, self._trial.run(restart=True)
+        _raise(_different("with an engine made anew for each request", self._samples, item, many))
 
     def a_mount_made_anew_sees_nothing_old(self) -> None:
-        """Disabling a mount drops its records; the engine remembers nothing of them."""
+        """Check that the engine retains nothing in memory from a disabled mount."""
         engine = self._factory()
         first, second = self._trial.run(engine=engine), self._trial.run(engine=engine)
         _raise(_different("in a mount made anew", self._samples, first, second))
 
     def handlers_do_nothing_outside_their_view(self) -> None:
-        """No file is written, no connection made, no process started, no path outside the view named."""
+        """Check that handlers write no files, open no connections, start no processes and use only valid
+        storage paths."""
         with NothingElse() as watch:
             try:
                 self._trial.run()
@@ -274,67 +283,67 @@ class Conformance:
         _raise([f"a handler did something outside its view: {event}" for event in sorted(watch.seen)])
 
     def reads_write_only_where_that_is_declared(self) -> None:
-        """A read runs on any node; what writes or gives a lease says so."""
-        found: list[str] = []
+        """Check that a read which writes or issues a lease declares `writes`, since reads run on any node."""
+        failures: list[str] = []
         engine = self._factory()
         for sample, outcome in zip(self._samples, self._trial.run(engine=engine).outcomes, strict=True):
             _, declared, _ = self._trial.match(engine, sample)
             if Operation(sample.operation).writes or declared.writes:
                 continue
             if outcome.wrote:
-                found.append(f"{sample}: a read that does not declare `writes` has written")
+                failures.append(f"{sample}: a read that does not declare `writes` has written")
             if outcome.response is not None and getattr(outcome.response, "lease", None) is not None:
-                found.append(f"{sample}: a read that does not declare `writes` asks for a lease")
-        _raise(found)
+                failures.append(f"{sample}: a read that does not declare `writes` asks for a lease")
+        _raise(failures)
 
     def nothing_secret_shows(self) -> None:
-        """What is sent as a member declared secret shows in no log, repr, error or output."""
+        """Check that the values of secret parameters appear in no log, repr, error or output."""
         engine = self._factory()
         secrets = {text for sample in self._samples for text in self._secrets(engine, sample)}
-        shown, run = io.StringIO(), None
-        handler = logging.StreamHandler(shown)
+        output, run = io.StringIO(), None
+        handler = logging.StreamHandler(output)
         root = logging.getLogger()
         level = root.level
         root.addHandler(handler)
         root.setLevel(logging.DEBUG)
         try:
-            with contextlib.redirect_stdout(shown), contextlib.redirect_stderr(shown):
+            with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
                 run = self._trial.run(engine=engine)
         finally:
             root.removeHandler(handler)
             root.setLevel(level)
-        texts = {"the log or the output": shown.getvalue(), "the engine's repr": repr(engine)}
+        texts = {"the log or the output": output.getvalue(), "the engine's repr": repr(engine)}
         for sample, outcome in zip(self._samples, run.outcomes, strict=True):
             texts[f"{sample}: the answer's repr"] = repr(outcome.response)
             if outcome.error is not None:
                 texts[f"{sample}: the error"] = everything_shown(outcome.error)
-        _raise([f"{where} shows a secret" for where, text in texts.items() if any(one in text for one in secrets)])
+        _raise([f"{where} shows a secret" for where, text in texts.items() if any(item in text for item in secrets)])
 
     def damaged_records_are_corruption(self) -> None:
-        """A record that does not parse is Corruption, and what it held is not shown."""
-        _raise(sorted(set(asyncio.run(self._meet_damage(self._trial.plain.view)))))
+        """Check that an undecodable record raises Corruption without revealing its content."""
+        _raise(sorted(set(asyncio.run(self._try_damaged_records(self._trial.plain.view)))))
 
-    async def _meet_damage(self, before: MemoryView) -> list[str]:
-        found: list[str] = []
+    async def _try_damaged_records(self, before: MemoryView) -> list[str]:
+        failures: list[str] = []
         engine = self._factory()
         garbage = b"\xc1\xff" + CANARY.encode()
         for index, sample in enumerate(self._samples):
             whole = before.copy()
             with contextlib.suppress(HoldfastError):
                 await self._trial.evaluate(engine, sample, whole, index, LATER)
-            for path in sorted(whole.seen & before.records.keys()):  # damage elsewhere changes nothing
+            for path in sorted(whole.seen & before.records.keys()):  # only the records that it reads matter
                 damaged = before.copy()
                 damaged.records[path] = garbage
                 try:
                     await self._trial.evaluate(engine, sample, damaged, index, LATER)
                 except HoldfastError as error:
                     if CANARY in everything_shown(error):
-                        found.append(f"{sample} on a damaged record: the error shows what it held")
+                        failures.append(f"{sample} on a damaged record: the error shows what it held")
                 except Exception as error:  # noqa: BLE001  (what is looked for)
-                    found.append(
+                    failures.append(
                         f"{sample} on a damaged record: raises {type(error).__name__}, not {Corruption.__name__}"
                     )
-        return found
+        return failures
 
     def _secrets(self, engine: Engine, sample: Sample) -> Iterator[str]:
         _, declared, _ = self._trial.match(engine, sample)
@@ -349,37 +358,37 @@ def _operations(engine: Engine) -> Iterator[tuple[str, OperationSpec]]:
             yield f"{operation} {spec.pattern}", declared
 
 
-def _members_at_fault(where: str, declared: OperationSpec) -> Iterator[str]:
+def _invalid_parameters(where: str, declared: OperationSpec) -> Iterator[str]:
     for name, spec in declared.fields.items():
-        if not _MEMBER.fullmatch(name):
+        if not _PARAMETER_NAME.fullmatch(name):
             yield f"{where}: {name!r} is no name of a member: lower-case letters, digits and _"
         if spec.required and spec.default not in (None, "", ()):
             yield f"{where}: {name} is required and has a default"
 
 
-def _refused(found: list[str], where: str, declared: OperationSpec, data: Mapping[str, Any], field: str) -> None:
+def _refused(failures: list[str], where: str, declared: OperationSpec, data: Mapping[str, Any], field: str) -> None:
     try:
         parse(data, declared.fields)
     except InvalidArgument as error:
         if error.field != field:
-            found.append(f"{where} is refused without the field {field!r}")
+            failures.append(f"{where} is refused without the field {field!r}")
         if CANARY in everything_shown(error):
-            found.append(f"{where} is refused and repeated")
+            failures.append(f"{where} is refused and repeated")
     else:
-        found.append(f"{where} is taken")
+        failures.append(f"{where} is taken")
 
 
-def _different(when: str, samples: Sequence[Sample], one: Run, other: Run) -> list[str]:
-    found = [
+def _different(when: str, samples: Sequence[Sample], item: Run, other: Run) -> list[str]:
+    failures = [
         f"{sample}: {when} it answers otherwise"
-        for sample, first, second in zip(samples, one.answers(), other.answers(), strict=True)
+        for sample, first, second in zip(samples, item.answers(), other.answers(), strict=True)
         if first != second
     ]
-    if one.view.records != other.view.records:
-        found.append(f"{when} other records are left")
-    return found
+    if item.view.records != other.view.records:
+        failures.append(f"{when} other records are left")
+    return failures
 
 
-def _raise(found: Sequence[str]) -> None:
-    if found:
-        raise NotConforming("\n".join(found))
+def _raise(failures: Sequence[str]) -> None:
+    if failures:
+        raise NotConforming("\n".join(failures))

@@ -1,13 +1,13 @@
-"""An engine that gives leases, for tests and the chaos harness: counter credentials, and what became of each.
+"""A secrets engine that issues numbered credentials with leases, for tests and the chaos harness.
 
-A node loads it by `plugins: ["holdfast.core.plugin.conformance.leasing:LeaseEngine"]` in its configuration.
+Load it with `plugins: ["holdfast.core.plugin.conformance.leasing:LeaseEngine"]` in a node's configuration.
 
-read  creds/<role>          a credential: {"number", "username", "password"}, under a lease
-write config/<role>         ttl, max_ttl, renewable of its leases; failures: how many of its next revocations fail
-read  live/<number>         a credential that was given and not taken back
-read  gone/<number>         the tombstone of one that was taken back: when, and how often revocation was asked for
+read  creds/<role>    a leased credential: {"number", "username", "password"}
+write config/<role>   ttl, max_ttl and renewable of its leases; failures: if nonzero, its revocations fail
+read  live/<number>   a credential that was issued and not revoked
+read  gone/<number>   the tombstone of a revoked credential: the time and the number of revocations
 list  live, gone
-read  live, gone                a page of them with what is noted of each: {"found": {...}, "after": ""}
+read  live, gone      a page of records: {"found": {...}, "after": ""}
 """
 
 from __future__ import annotations
@@ -33,64 +33,64 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.proto.errors import Corruption, NotFound, Unavailable
 
 SHARDS = 256
-"""The numbers come from so many counters, so that credentials can be given at once without conflicting."""
+"""The number of counters, so that concurrent requests rarely conflict."""
 
 PAGE = 2000
 
 CONFIG = {
-    "ttl": Duration(help="How long a lease lives."),
-    "max_ttl": Duration(help="How long it may be renewed."),
-    "renewable": Boolean(help="Whether it can be renewed."),
-    "failures": Integer(help="How many of the next revocations fail."),
+    "ttl": Duration(help="TTL of the role's leases."),
+    "max_ttl": Duration(help="Maximum TTL of the role's leases."),
+    "renewable": Boolean(help="Allow the role's leases to be renewed."),
+    "failures": Integer(help="If nonzero, revocations of the role's leases fail."),
 }
 
-_ROLE = {"role": "The role's name."}
-_NUMBER = {"number": "The number that the credential was given under."}
+_ROLE = {"role": "Name of the role."}
+_NUMBER = {"number": "Number of the credential."}
 
 
 class LeaseEngine:
-    """See the module."""
+    """The test engine."""
 
     type = "leasing"
-    help = "Counter credentials under leases, for tests."
+    help = "Numbered credentials with leases, for tests."
 
     revokes_in_view = True
-    """See RevokesLeases."""
 
     def paths(self) -> Sequence[PathSpec]:
-        """See SecretEngine."""
-        page = {Operation.READ: OperationSpec(self._page, "A page of them.", {"after": After()})}
-        reading = {Operation.READ: OperationSpec(self._read, "Read it.")}
+        page = {Operation.READ: OperationSpec(self._page, "Read a page of credentials.", {"after": After()})}
+        reading = {Operation.READ: OperationSpec(self._read, "Read a credential's record.")}
         return (
             PathSpec(
                 "config/{role}",
-                {Operation.UPDATE: OperationSpec(self._config, "Set up a role.", CONFIG)},
+                {Operation.UPDATE: OperationSpec(self._config, "Create or replace a role.", CONFIG)},
                 "A role.",
                 captures=_ROLE,
             ),
             PathSpec(
                 "creds/{role}",
-                {Operation.READ: OperationSpec(self._give, "A new credential.", writes=True, in_turn=False)},
+                {Operation.READ: OperationSpec(self._issue, "Generate a credential.", writes=True, in_turn=False)},
                 "Credentials of a role.",
                 captures=_ROLE,
             ),
             PathSpec(
-                "live", {Operation.LIST: OperationSpec(self._list, "Those that were not."), **page}, "What is live."
+                "live",
+                {Operation.LIST: OperationSpec(self._list, "List the credentials that are not revoked."), **page},
+                "Credentials that are not revoked.",
             ),
             PathSpec(
                 "gone",
-                {Operation.LIST: OperationSpec(self._list, "Those that were taken back."), **page},
-                "What is gone.",
+                {Operation.LIST: OperationSpec(self._list, "List the revoked credentials."), **page},
+                "Revoked credentials.",
             ),
-            PathSpec("live/{number}", reading, "What is live.", captures=_NUMBER),
-            PathSpec("gone/{number}", reading, "What is gone.", captures=_NUMBER),
+            PathSpec("live/{number}", reading, "Credentials that are not revoked.", captures=_NUMBER),
+            PathSpec("gone/{number}", reading, "Revoked credentials.", captures=_NUMBER),
         )
 
     async def _config(self, ctx: HandlerContext, view: StorageView) -> Response:
         view.put(f"config/{ctx.fields['role']}", json.dumps(dict(ctx.data)).encode())
         return Response()
 
-    async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
+    async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
         role = ctx.fields["role"]
         record = await view.get(f"config/{role}")
         if record is None:
@@ -112,18 +112,18 @@ class LeaseEngine:
         )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Leave a tombstone instead of what is live."""
+        """Replace the live record with a tombstone."""
         number, role = context.private["number"], context.private["role"]
         record = await view.get(f"config/{role}")
         config = _read(record)
         if config.get("failures"):
-            raise Unavailable("the credential cannot be taken back yet")
+            raise Unavailable("the credential cannot be revoked yet")
         gone = _read(await view.get(f"gone/{number}")) or {"asked": 0}
         view.put(f"gone/{number}", json.dumps({"asked": gone["asked"] + 1, "at": context.now.timestamp()}).encode())
         view.delete(f"live/{number}")
 
     async def renew(self, context: LeaseContext, view: StorageView) -> None:
-        """Count it."""
+        """Count the renewal."""
         number = context.private["number"]
         live = _read(await view.get(f"live/{number}"))
         view.put(f"live/{number}", json.dumps({**live, "renewed": live["renewed"] + 1}).encode())
@@ -148,7 +148,7 @@ class LeaseEngine:
 
 
 def _read(record: bytes | None) -> dict[str, Any]:
-    """What a record holds; nothing when there is none."""
+    """Decode a record; a missing record is empty."""
     try:
         found = json.loads(record or b"{}")
     except ValueError:

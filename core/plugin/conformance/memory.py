@@ -1,4 +1,4 @@
-"""A view in memory, as strict as the real one, and a watch over what is done beside it."""
+"""An in-memory StorageView that is as strict as the real one, and a detector for side effects."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ T = TypeVar("T")
 
 
 class MemoryView:
-    """A StorageView. Listings show committed records only, in an order that is not alphabetical, as the real ones do.
+    """An in-memory StorageView. Like the real one, it lists only committed records, in a non-alphabetical order.
 
-    records: what is committed.
-    seen: the paths of the records that were asked for.
+    records: the committed records.
+    seen: the paths that were read.
     level: what `feature_level` returns.
     """
 
@@ -35,20 +35,17 @@ class MemoryView:
         return bool(self._written)
 
     async def get(self, path: str) -> bytes | None:
-        """See StorageView."""
         _check(path)
         self.seen.add(path)
         return self._written[path] if path in self._written else self.records.get(path)
 
     def put(self, path: str, value: bytes) -> None:
-        """See StorageView."""
         _check(path)
         if not isinstance(value, bytes):
-            raise TypeError("what is stored is bytes")
+            raise TypeError("the value must be bytes")
         self._written[path] = value
 
     async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
-        """See StorageView."""
         return parse(await self.get(path))
 
     async def feature_level(self) -> FeatureLevel:
@@ -56,37 +53,35 @@ class MemoryView:
         return self.level
 
     def delete(self, path: str) -> None:
-        """See StorageView."""
         _check(path)
         self._written[path] = None
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
-        """See StorageView."""
         if not 1 <= limit <= 10_000:
-            raise InvalidArgument("a list's limit is 1 to 10000", field="limit")
+            raise InvalidArgument("limit must be 1 to 10000", field="limit")
         base = path.removesuffix("/")
         if base:
             _check(base)
         start = f"{base}/" if base else ""
         records: set[str] = set()
         folders: set[str] = set()
-        for known in self.records:
-            if known.startswith(start):
-                name, slash, _ = known.removeprefix(start).partition("/")
+        for record_path in self.records:
+            if record_path.startswith(start):
+                name, slash, _ = record_path.removeprefix(start).partition("/")
                 (folders if slash else records).add(name)
         cursor = _order(after.removesuffix("/")) if after else ""
-        found: list[str] = []
+        names: list[str] = []
         for name in sorted(records | folders, key=_order):
             if _order(name) <= cursor:
                 continue
-            if len(found) >= limit:
+            if len(names) >= limit:
                 break
-            found += [name] if name in records else []
-            found += [f"{name}/"] if name in folders else []
-        return found
+            names += [name] if name in records else []
+            names += [f"{name}/"] if name in folders else []
+        return names
 
     def commit(self) -> None:
-        """Let what was written be there."""
+        """Apply the pending writes."""
         for path, value in self._written.items():
             if value is None:
                 self.records.pop(path, None)
@@ -95,11 +90,11 @@ class MemoryView:
         self._written.clear()
 
     def discard(self) -> None:
-        """Forget what was written."""
+        """Drop the pending writes."""
         self._written.clear()
 
     def copy(self) -> MemoryView:
-        """Another view with the same records."""
+        """Return a new view with the same committed records."""
         other = MemoryView()
         other.records = dict(self.records)
         return other
@@ -114,7 +109,7 @@ def _order(name: str) -> str:
 
 
 class NothingElse:
-    """Notes what is done, within a `with` block, that a handler must not do: files written, connections, processes."""
+    """A context manager that records forbidden side effects: file writes, connections and subprocesses."""
 
     _EVENTS: ClassVar[frozenset[str]] = frozenset(
         ("socket.connect", "socket.bind", "socket.sendto", "subprocess.Popen", "os.system", "os.exec", "os.posix_spawn")
@@ -128,7 +123,7 @@ class NothingElse:
     def __enter__(self) -> NothingElse:
         if not NothingElse._hooked:
             NothingElse._hooked = True
-            sys.addaudithook(NothingElse._heard)  # it stays, and is deaf outside of a block
+            sys.addaudithook(NothingElse._on_audit_event)  # cannot be removed, so it ignores events outside a block
         NothingElse._active.append(self)
         return self
 
@@ -136,10 +131,10 @@ class NothingElse:
         NothingElse._active.remove(self)
 
     @staticmethod
-    def _heard(
+    def _on_audit_event(
         event: str,
         arguments: tuple[Any, ...],
-        active: list[NothingElse] = _active,  # by themselves: the hook outlives the module's names
+        active: list[NothingElse] = _active,  # bound here because the hook outlives the module's globals
         events: frozenset[str] = _EVENTS,
     ) -> None:
         if not active:

@@ -1,4 +1,4 @@
-"""What a log or a person could see of an error or a value."""
+"""Extracts the strings that a log could reveal from an error or a value."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Any
 
 
 def everything_shown(error: BaseException) -> str:
-    """All that a log could show of an error: its message, its repr and its chain, but no source lines."""
-    shown = f"{error} {error!r} {getattr(error, 'details', '')}"
+    """Return everything that a log could show of an error: its message, repr and causes, but no source lines."""
+    text = f"{error} {error!r} {getattr(error, 'details', '')}"
     chain: list[BaseException] = []
-    following: BaseException | None = error
-    while following is not None and following not in chain:
-        chain.append(following)
-        following = following.__cause__ or (None if following.__suppress_context__ else following.__context__)
-    return " ".join([shown, *map(str, chain[1:])])
+    cause: BaseException | None = error
+    while cause is not None and cause not in chain:
+        chain.append(cause)
+        cause = cause.__cause__ or (None if cause.__suppress_context__ else cause.__context__)
+    return " ".join([text, *map(str, chain[1:])])
 
 
 def strings(value: Any) -> Iterator[str]:

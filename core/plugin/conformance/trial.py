@@ -1,4 +1,4 @@
-"""Running sample requests of an engine in memory as the core would: routed, members read, one transaction each."""
+"""Runs an engine's sample requests in memory as the core would: routed, parsed, and in one transaction each."""
 
 from __future__ import annotations
 
@@ -30,17 +30,17 @@ _FALLBACK = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CRE
 
 
 class NotConforming(AssertionError):
-    """An engine does not hold to the contract. The message lists where."""
+    """An engine violates the plug-in contract. The message lists the violations."""
 
 
 @dataclass(frozen=True)
 class Sample:
-    """One request that the engine serves, as the kit makes it. The samples of a kit follow upon one another.
+    """A sample request. A kit's samples run in order on the same storage.
 
     path: relative to the mount.
-    refused: what it is expected to raise.
-    answers: members that the answer's data must have at least.
-    after_s: how much time has passed since the sample before, in seconds.
+    refused: the expected error class, if any.
+    answers: fields that the response data must contain.
+    after_s: the time since the previous sample, in seconds.
     """
 
     operation: str
@@ -56,7 +56,7 @@ class Sample:
 
 @dataclass(frozen=True)
 class Outcome:
-    """What came of a sample. after: the records then, where a lease was given."""
+    """The result of a sample. after: the storage at that point, if a lease was issued."""
 
     response: Response | None
     error: HoldfastError | None
@@ -66,13 +66,13 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Run:
-    """The samples, run one after the other. outcomes: of each."""
+    """The final storage and each sample's outcome, after running all samples in order."""
 
     view: MemoryView
     outcomes: list[Outcome]
 
     def answers(self) -> list[tuple[Any, Any, str]]:
-        """What callers saw."""
+        """Return what the clients saw."""
         return [
             (o.response.data if o.response else None, o.response.auth if o.response else None, type(o.error).__name__)
             for o in self.outcomes
@@ -84,7 +84,7 @@ def leave_empty(view: MemoryView) -> None:
 
 
 class _Declared:
-    """The paths of an engine, of which some declare hundreds, and which of them serves a sample."""
+    """Matches samples against an engine's paths, with caching because some engines declare hundreds."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -92,10 +92,10 @@ class _Declared:
         self._matched: dict[tuple[str, str], tuple[PathSpec, OperationSpec, Mapping[str, str]]] = {}
 
     def match(self, sample: Sample) -> tuple[PathSpec, OperationSpec, Mapping[str, str]]:
-        wanted = (sample.operation, sample.path)
-        if wanted not in self._matched:
-            self._matched[wanted] = self._match(sample)
-        return self._matched[wanted]
+        key = (sample.operation, sample.path)
+        if key not in self._matched:
+            self._matched[key] = self._match(sample)
+        return self._matched[key]
 
     def _match(self, sample: Sample) -> tuple[PathSpec, OperationSpec, Mapping[str, str]]:
         operation = Operation(sample.operation)
@@ -112,7 +112,7 @@ class _Declared:
 
 @dataclass(frozen=True)
 class Trial:
-    """How an engine is tried. See Conformance."""
+    """Runs an engine's samples. The fields are the arguments of Conformance."""
 
     factory: Callable[[], Engine]
     samples: Sequence[Sample]
@@ -121,17 +121,17 @@ class Trial:
     context: Callable[[HandlerContext], HandlerContext]
     outside: Callable[[], object]
     _declared: list[_Declared] = field(default_factory=list, init=False)
-    """What the engine that was asked last declares."""
+    """The compiled paths of the most recently used engine."""
 
     @cached_property
     def plain(self) -> Run:
-        """The samples, run once by one engine. Not to be changed: copy its view."""
+        """The result of one normal run. Do not modify it; copy its view."""
         return self.run()
 
     def run(self, *, engine: Engine | None = None, conflict: bool = False, restart: bool = False) -> Run:
         return asyncio.run(self._run(engine or self.factory(), conflict=conflict, restart=restart))
 
-    async def _run(self, made: Engine, *, conflict: bool, restart: bool) -> Run:
+    async def _run(self, engine: Engine, *, conflict: bool, restart: bool) -> Run:
         view, now = MemoryView(), START
         self.prepare(view)
         view.commit()
@@ -140,9 +140,9 @@ class Trial:
             now += timedelta(seconds=sample.after_s)
             if conflict:
                 with contextlib.suppress(HoldfastError):
-                    await self.evaluate(made, sample, view, index, now, attempt=1)
+                    await self.evaluate(engine, sample, view, index, now, attempt=1)
                 view.discard()
-            served_by = self.factory() if restart else made
+            served_by = self.factory() if restart else engine
             response, error = None, None
             try:
                 response = await self.evaluate(served_by, sample, view, index, now)
@@ -167,7 +167,7 @@ class Trial:
         self, engine: Engine, sample: Sample, view: MemoryView, index: int, now: datetime, *, attempt: int = 0
     ) -> Response:
         spec, declared, captures = self.match(engine, sample)
-        json_codec.encode(dict(sample.data), field="data")  # as the core does before all else
+        json_codec.encode(dict(sample.data), field="data")  # as the core does first
         context = self.context(
             HandlerContext(
                 operation=Operation(sample.operation),
@@ -192,8 +192,8 @@ class Trial:
 
 
 async def act(response: Response, view: MemoryView, *, record: bool = True) -> Response:
-    """Do what an answer asks to be done outside, and have it recorded: the answer as callers see it."""
-    assert response.act is not None, "it asks for nothing"
+    """Run and record a response's side effect, and return the response that the client would see."""
+    assert response.act is not None, "the response has no side effect"
     try:
         added = await response.act.do(ActContext(Deadline(ACT_S), LATER))
     except NothingDone:
@@ -208,7 +208,7 @@ async def act(response: Response, view: MemoryView, *, record: bool = True) -> R
 
 
 class Randomness:
-    """Bytes that follow from a seed, so that two runs can be compared."""
+    """A seeded source of bytes, so that two runs can be compared."""
 
     def __init__(self, seed: str) -> None:
         self._seed = seed

@@ -1,5 +1,4 @@
-"""Requests for one thing or for many: `batch_input` is a list of objects with the members that the request would have
-itself, and each is answered by itself, with what it asks for or with its error."""
+"""Batch requests: `batch_input` is a list of parameter objects, and each item gets its own result or error."""
 
 from __future__ import annotations
 
@@ -14,70 +13,77 @@ from holdfast.core.plugin.fields import parse, schema_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 ITEMS_MAX = 10_000
-"""How many things one request may ask for."""
+"""The maximum number of items in a batch."""
 
 _SLICE_S = 0.002
 """How long a batch runs before it yields to the event loop. The cost of an item varies a thousandfold with its key."""
 
-_REFERENCE = Text("Given back with the result of this item.")
+_REFERENCE = Text("A string that is returned with this item's result.")
 
 Serve = Callable[[Mapping[str, Any]], Awaitable[dict[str, Any]]]
 
 
 @dataclass(frozen=True, kw_only=True)
 class Batch(Field):
-    """A list of objects; None when it is not sent. members: what each may have. They are read one by one, when its turn
-    comes, so that one that is wrong fails alone."""
+    """A list of objects; None if omitted.
 
-    help: str = field(default="Several at once, instead of the members beside it.", kw_only=False)
+    members: the parameters of an item. Items are parsed one at a time, so an invalid item fails alone.
+    """
+
+    help: str = field(
+        default="List of items to process in one batch. Replaces the parameters of a single item.", kw_only=False
+    )
     members: Mapping[str, Field]
     kind: ClassVar[str] = "list of objects"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a list of dicts."""
         if not isinstance(value, list | tuple) or not all(isinstance(item, dict) for item in value):
             raise InvalidArgument(f"{name} must be a list of objects", field=name)
         if not 0 < len(value) <= ITEMS_MAX:
-            raise InvalidArgument(f"{name} must hold 1 to {ITEMS_MAX} objects: send several requests", field=name)
+            raise InvalidArgument(f"{name} must contain 1 to {ITEMS_MAX} objects: send several requests", field=name)
         return value
 
     def schema(self) -> dict[str, Any]:
-        items = schema_of({**self.members, "reference": _REFERENCE}, free_form=True)  # it is taken, and answered alone
+        items = schema_of(
+            {**self.members, "reference": _REFERENCE}, free_form=True
+        )  # an invalid item is accepted and gets its own error
         return {"type": "array", "items": items, "minItems": 1, "maxItems": ITEMS_MAX}
 
 
 def with_batch(members: Mapping[str, Field]) -> dict[str, Field]:
-    """The members of a request that may be for one or for many."""
-    return {**members, "batch_input": Batch(members=members, secret=any(one.secret for one in members.values()))}
+    """Return the parameters of an operation that accepts either one item or a batch."""
+    return {
+        **members,
+        "batch_input": Batch(members=members, secret=any(parameter.secret for parameter in members.values())),
+    }
 
 
 PARTIAL_FAILURE = Integer(
-    "The HTTP status of a batch in which some items failed and some did not, instead of 400.", minimum=1, maximum=599
+    "HTTP status to return instead of 400 if some items fail and others succeed.", minimum=1, maximum=599
 )
 
 
 async def answer(
     data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
 ) -> Response:
-    """The answer to a request for one or for many. blank: what the result of an item that failed has beside its
-    error."""
-    return Response(data=(await _answered(data, members, serve, blank or {}))[0])
+    """Serve a single or batch request. blank: the fields of a failed item's result, besides its error."""
+    return Response(data=(await _serve_items(data, members, serve, blank or {}))[0])
 
 
 async def answer_with_status(
     data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
 ) -> Response:
-    """As `answer`; the HTTP status says when an item has failed."""
-    found, failed, succeeded = await _answered(data, members, serve, blank or {})
+    """Like `answer`, but the HTTP status reports failed items."""
+    result, failed, succeeded = await _serve_items(data, members, serve, blank or {})
     if not failed:
-        return Response(data=found)
-    return Response(data=found, status=data["partial_failure_response_code"] or 400 if succeeded else 400)
+        return Response(data=result)
+    return Response(data=result, status=data["partial_failure_response_code"] or 400 if succeeded else 400)
 
 
-async def _answered(
+async def _serve_items(
     data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, blank: Mapping[str, Any]
 ) -> tuple[dict[str, Any], bool, bool]:
-    """The answer, whether an item failed, and whether one did not."""
+    """Return the response data, whether any item failed, and whether any succeeded."""
     items = data["batch_input"]
     if items is None:
         return await serve(data), False, True

@@ -1,6 +1,6 @@
-"""What periodic work is to look at, and when, without reading all that there is:
+"""A time index for periodic tasks, so that they need not scan all records.
 
-due/<slot>/<folder>:<name>   there when <folder>/<name> is to be looked at; slots are of 10 s
+due/<slot>/<folder>:<name>   schedules <folder>/<name> in a 10-second slot
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from holdfast.proto.errors import Fatal, HoldfastError
 DUE, SLOT_S = "due", 10
 
 AGAIN_S = 60
-"""How long work that failed rests."""
+"""The delay before failed work is retried, in seconds."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 def due_at(moment: float, folder: str, name: str) -> str:
-    """The path that has periodic work look at something, at that moment or in the next slot."""
+    """Return the index path that schedules a record for the first slot at or after a time."""
     return f"{DUE}/{int(-(-moment // SLOT_S))}/{folder}:{name}"
 
 
 async def first_due(view: StorageView, now: float) -> tuple[str, str, str] | None:
-    """The path of what has been due for longest, and the folder and name of what it is about."""
+    """Return the index path, folder and name of the most overdue record, or None."""
     slots: list[str] = []
     while page := await view.list(DUE, after=slots[-1] if slots else "", limit=1000):
         slots += [name.removesuffix("/") for name in page]
@@ -50,12 +50,14 @@ async def do_first_due(
     view: StorageView,
     pieces: Mapping[str, Callable[[PeriodicContext, StorageView, str], Awaitable[None]]],
 ) -> bool:
-    """Do what has been due for longest, and return whether there was any. pieces: what does it, by folder; they are
-    given the name."""
-    found = await first_due(view, context.now.timestamp())
-    if found is None:
+    """Process the most overdue record, and return whether there was one.
+
+    pieces: the function for each folder, which receives the record's name.
+    """
+    due = await first_due(view, context.now.timestamp())
+    if due is None:
         return False
-    path, folder, name = found
+    path, folder, name = due
     view.delete(path)
     await pieces[folder](context, view, name)
     return True
@@ -64,14 +66,14 @@ async def do_first_due(
 async def succeeds(
     step: Awaitable[object], context: PeriodicContext, view: StorageView, folder: str, name: str, *, failure: str
 ) -> bool:
-    """Whether a step outside does. One that fails is logged as `failure`, and <folder>/<name> due again."""
+    """Await an external step and return whether it succeeded. On failure, log `failure` and reschedule the record."""
     try:
         await step
     except (HoldfastError, NothingDone) as error:
         if isinstance(error, Fatal):
             raise
-        refusal = error.error if isinstance(error, NothingDone) else error
+        cause = error.error if isinstance(error, NothingDone) else error
         view.put(due_at(context.now.timestamp() + AGAIN_S, folder, name), b"")
-        log.warning(failure, problem=refusal.reason, again_s=AGAIN_S)
+        log.warning(failure, problem=cause.reason, again_s=AGAIN_S)
         return False
     return True

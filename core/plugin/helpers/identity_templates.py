@@ -1,4 +1,4 @@
-"""Texts that name facts of who asks, such as `{{identity.entity.name}}`, as in the paths of policies."""
+"""Renders identity templates such as `{{identity.entity.name}}`, as in policy paths."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from holdfast.core.policy import templates
 
 
 def filled(text: str, caller: Caller) -> str | None:
-    """The text for a caller; None when a fact is missing or would be more than a word of it (see
-    `core/policy/templates.py`). Raises ValueError for what is no template."""
+    """Render a template for a caller, or return None if an attribute is missing or unsafe (see `policy/templates.py`).
+
+    Raises ValueError for an invalid template.
+    """
     template = templates.parse(text)
     return text if template is None else template.fill(caller.facts)

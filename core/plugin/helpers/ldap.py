@@ -1,5 +1,7 @@
-"""Where a directory is (LDAP), and that nobody between learns a password. A connection is opened by ldap3, in the extra
-`ldap`, which is loaded when it is first needed."""
+"""The address and TLS settings of an LDAP server, and opening a connection to it.
+
+Connections use ldap3, from the `ldap` extra, which is imported on first use.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +16,12 @@ from holdfast.proto.errors import InvalidArgument
 
 
 class Place(msgspec.Struct, frozen=True, kw_only=True):
-    """url: one or several, separated by commas, which are tried in turn. certificate: whom to trust, in PEM; the
-    system's authorities when empty. request_timeout: how long to wait, in seconds."""
+    """An LDAP endpoint.
+
+    url: one URL, or several separated by commas and tried in order.
+    certificate: the trusted CA certificates in PEM; empty for the system's.
+    request_timeout: in seconds.
+    """
 
     url: str
     starttls: bool = False
@@ -23,17 +29,17 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
     request_timeout: int = 10
 
     def check(self) -> None:
-        """Raise InvalidArgument for what cannot work, or would show passwords to whoever is between."""
+        """Raise InvalidArgument for an invalid URL, or for one that would send passwords unencrypted."""
         for url in self.urls():
             parts = split(url, "url")
-            here = parts.hostname in LOOPBACK
+            is_loopback = parts.hostname in LOOPBACK
             if parts.scheme not in ("ldap", "ldaps") or not parts.hostname:
-                raise InvalidArgument("url must be such as ldaps://ldap.example.com", field="url")
-            if parts.scheme == "ldap" and not self.starttls and not here:
-                raise InvalidArgument("url is not encrypted: take ldaps://, or set starttls=true", field="url")
+                raise InvalidArgument("url must be an LDAP URL, such as ldaps://ldap.example.com", field="url")
+            if parts.scheme == "ldap" and not self.starttls and not is_loopback:
+                raise InvalidArgument("url is not encrypted: use ldaps://, or set starttls=true", field="url")
 
     def urls(self) -> list[str]:
-        """Each of them."""
+        """Return the individual URLs."""
         return [url.strip() for url in self.url.split(",") if url.strip()]
 
 

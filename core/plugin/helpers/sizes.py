@@ -1,4 +1,4 @@
-"""Sizes in options and settings: a number of bytes, or text such as `100MiB`."""
+"""Parses sizes in options and settings: a number of bytes, or a string such as `100MiB`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ _UNITS = {"": 1, "B": 1, "KIB": 1024, "MIB": 1024**2, "GIB": 1024**3, "KB": 10**
 
 
 def size(text: str) -> int:
-    """The bytes that `text` says. Raises ValueError for what is not a size."""
+    """Return a size in bytes. Raises ValueError for an invalid size."""
     digits = text.rstrip("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ ")
     unit = _UNITS.get(text[len(digits) :].strip().upper())
     if not digits.isdecimal() or not digits.isascii() or len(digits) > 15 or unit is None:

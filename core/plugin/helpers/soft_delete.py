@@ -1,5 +1,4 @@
-"""For how long what was deleted in a mount can be brought back, and whether anybody may remove it before: settings that
-several engines have alike."""
+"""Soft delete settings that several engines share: the recovery period and purge protection."""
 
 from __future__ import annotations
 
@@ -16,66 +15,68 @@ from holdfast.storage.decoding import decode_record
 DAYS_MIN, DAYS_MAX = 7, 90
 PATH = "config/recovery"
 
-_MEMBERS = {
-    "days": Integer("How long what was deleted can be brought back.", minimum=DAYS_MIN, maximum=DAYS_MAX),
-    "purge_protection": Boolean("Whether nobody can purge it before that; cannot be taken back."),
+_FIELDS = {
+    "days": Integer(
+        "The number of days for which a soft-deleted object can be recovered.", minimum=DAYS_MIN, maximum=DAYS_MAX
+    ),
+    "purge_protection": Boolean("Forbid purging before the recovery period ends. Cannot be turned off again."),
 }
 
 
 class Rules(msgspec.Struct, frozen=True, kw_only=True):
-    """What holds for a mount."""
+    """A mount's soft delete settings."""
 
     format: int = 1
     days: int = DAYS_MAX
     purge_protection: bool = False
 
     def purged(self, deleted: datetime) -> datetime:
-        """When what is deleted then is removed for good."""
+        """Return when an object deleted at this time is permanently removed."""
         return deleted + timedelta(days=self.days)
 
     def shown(self) -> dict[str, int | bool]:
-        """As answers about what would be deleted have it."""
+        """Return the settings as response fields."""
         return {"recovery_days": self.days, "purge_protection": self.purge_protection}
 
 
 async def rules(view: StorageView) -> Rules:
-    """What holds for the mount."""
+    """Return the mount's soft delete settings."""
     return await view.parsed(PATH, _parse)
 
 
 async def check_unprotected(view: StorageView) -> None:
-    """Raise FailedPrecondition where nothing is removed for good before its time."""
+    """Raise FailedPrecondition if the mount has purge protection."""
     if (await rules(view)).purge_protection:
-        raise FailedPrecondition("the mount has purge protection: delete this so that it can be brought back")
+        raise FailedPrecondition("the mount has purge protection: use a soft delete, which can be recovered")
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    """What holds for the mount."""
-    found = await rules(view)
-    return Response(data={"days": found.days, "purge_protection": found.purge_protection})
+    """Return the mount's soft delete settings."""
+    settings = await rules(view)
+    return Response(data={"days": settings.days, "purge_protection": settings.purge_protection})
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change that, for what is deleted from then on."""
+    """Update the settings. They apply to objects deleted afterwards."""
     before = await rules(view)
     days, protects = ctx.data["days"], ctx.data["purge_protection"]
     if before.purge_protection and (protects is False or (days or before.days) < before.days):
-        raise FailedPrecondition("purge protection cannot be taken back, and its time not shortened")
+        raise FailedPrecondition("purge protection cannot be turned off, and its recovery period cannot be shortened")
     changed = Rules(days=days or before.days, purge_protection=before.purge_protection or bool(protects))
     view.put(PATH, msgspec.msgpack.encode(changed))
     return await _read(ctx, view)
 
 
 def _parse(record: bytes | None) -> Rules:
-    return decode_record(record, Rules, "the record of a mount's settings") or Rules()
+    return decode_record(record, Rules, "a mount's soft delete settings") or Rules()
 
 
 RULES_PATH = PathSpec(
     PATH,
     {
-        Operation.READ: OperationSpec(_read, "Read it."),
-        Operation.UPDATE: OperationSpec(_write, "Change it.", _MEMBERS),
+        Operation.READ: OperationSpec(_read, "Read the soft delete settings."),
+        Operation.UPDATE: OperationSpec(_write, "Update the soft delete settings.", _FIELDS),
     },
-    "How long what was deleted can be brought back.",
+    "The number of days for which a soft-deleted object can be recovered.",
 )
-"""The path of an engine that has such rules."""
+"""The configuration path for engines with soft delete."""

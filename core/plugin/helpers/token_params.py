@@ -1,5 +1,7 @@
-"""The `token_*` parameters that every auth method's users and roles have, with Vault's names and meanings: what the
-tokens are like that come of a login. A method stores `TokenParams` within its own record and makes a Login of them."""
+"""Vault's `token_*` parameters, which the users and roles of every auth method have to configure the issued tokens.
+
+An auth method stores `TokenParams` in its own record and builds a Login from them.
+"""
 
 from __future__ import annotations
 
@@ -22,28 +24,30 @@ _TYPES = {
 }
 
 TOKEN_FIELDS: Mapping[str, Field] = {
-    "token_ttl": Duration("How long the token lives at first."),
-    "token_max_ttl": Duration("How long it may be renewed."),
-    "token_explicit_max_ttl": Duration("It never lives longer than this, however it is renewed."),
-    "token_period": Duration("A renewal gives this much again, without a maximum."),
-    "token_policies": Policies("The token's policies.", default=None),
-    "token_no_default_policy": Boolean("Whether it does without the policy default."),
-    "token_num_uses": Integer("How often it may be used; 0 for no limit.", maximum=2**31 - 1),
-    "token_bound_cidrs": Networks("The networks that one may log in from and use the token from.", default=None),
+    "token_ttl": Duration("Initial TTL of the issued tokens."),
+    "token_max_ttl": Duration("Maximum TTL of the issued tokens, including renewals."),
+    "token_explicit_max_ttl": Duration("Hard limit on the lifetime of the issued tokens, including periodic ones."),
+    "token_period": Duration("Issue periodic tokens: each renewal resets the TTL to this value, with no maximum TTL."),
+    "token_policies": Policies("Policies to attach to the issued tokens.", default=None),
+    "token_no_default_policy": Boolean("Do not attach the default policy to the issued tokens."),
+    "token_num_uses": Integer("Maximum number of uses of an issued token; 0 for no limit.", maximum=2**31 - 1),
+    "token_bound_cidrs": Networks("CIDR blocks from which clients may log in and use the issued tokens.", default=None),
     "token_type": Text(
-        '"service", "batch", "default-service" or "default-batch".', default=None, choices=tuple(filter(None, _TYPES))
+        'Type of the issued tokens: "service", "batch", "default-service" or "default-batch".',
+        default=None,
+        choices=tuple(filter(None, _TYPES)),
     ),
 }
-"""Every parameter, as operations declare it. What is not sent is None."""
+"""The declarations of all token parameters. An omitted parameter is None."""
 
 
 def type_of(given: str) -> tuple[bool, TokenType]:
-    """What a checked token_type says: whether it insists, and on what."""
+    """Return whether a valid token_type is forced, and the type."""
     return _TYPES[given]
 
 
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
-    """The parameters as stored. Durations are in seconds, 0 for none."""
+    """The stored parameters. Durations are in seconds; 0 means unset."""
 
     token_ttl: int = 0
     token_max_ttl: int = 0
@@ -56,10 +60,10 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
     token_type: str = ""
 
     def changed(self, data: Mapping[str, Any], *, aliases: Mapping[str, str] | None = None) -> TokenParams:
-        """With what a request gives, as TOKEN_FIELDS read it; what it leaves out stays. aliases: older names of
-        parameters, by parameter.
+        """Return the parameters updated from a request; omitted ones are unchanged. Raises InvalidArgument.
 
-        Raises InvalidArgument, naming the member."""
+        aliases: the deprecated name of each parameter that has one.
+        """
         given: dict[str, Any] = {}
         for name in TOKEN_FIELDS:
             value = data.get(name)
@@ -71,15 +75,15 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         if params.token_max_ttl and params.token_ttl > params.token_max_ttl:
             raise InvalidArgument("token_ttl is longer than token_max_ttl", field="token_ttl")
         if "root" in params.token_policies:
-            raise InvalidArgument("an auth method gives no token the policy root", field="token_policies")
+            raise InvalidArgument("an auth method cannot issue tokens with the root policy", field="token_policies")
         if type_of(params.token_type) == (True, TokenType.BATCH):
             for name in ("token_num_uses", "token_period"):
                 if getattr(params, name):
-                    raise InvalidArgument(f"a batch token has no {name.removeprefix('token_')}", field=name)
+                    raise InvalidArgument(f"a batch token cannot have {name.removeprefix('token_')}", field=name)
         return params
 
     def shown(self) -> dict[str, Any]:
-        """As they are answered."""
+        """Return the parameters as response fields."""
         return {
             name: list(value) if isinstance(value := getattr(self, name), tuple) else value for name in TOKEN_FIELDS
         } | {"token_type": self.token_type or "default"}
@@ -90,10 +94,11 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         alias_metadata: Mapping[str, str] | None = None,
         known: Mapping[str, str] | None = None,
     ) -> Login:  # fmt: skip
-        """What the core is to make of somebody whom the method has recognised. bound_cidrs: in place of the stored
-        ones. The others: see Login."""
-        insists, type_ = type_of(self.token_type)
-        said = insists or self.token_type.startswith("default-")
+        """Return the Login for an authenticated client. bound_cidrs: overrides the stored CIDRs. For the rest, see
+        Login.
+        """
+        forced, type_ = type_of(self.token_type)
+        explicit = forced or self.token_type.startswith("default-")
         return Login(
             alias=alias,
             policies=self.token_policies,
@@ -107,6 +112,6 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
             period_s=self.token_period,
             num_uses=self.token_num_uses,
             bound_cidrs=self.token_bound_cidrs if bound_cidrs is None else tuple(bound_cidrs),
-            type=type_ if said else None,
+            type=type_ if explicit else None,
             no_default_policy=self.token_no_default_policy,
         )

@@ -1,4 +1,4 @@
-"""Paths for random bytes and hashes, which `sys/tools/` and the transit engine have alike. Nothing is stored."""
+"""The random and hash paths that `sys/tools/` and the transit engine share. They store nothing."""
 
 from __future__ import annotations
 
@@ -26,15 +26,17 @@ _HASHES = {
 
 
 _SOURCES = ("platform", "seal", "all")
-_FORMAT = Text("hex or base64.", choices=("hex", "base64"))
+_FORMAT = Text("Output encoding: hex or base64.", choices=("hex", "base64"))
 _RANDOM: Mapping[str, Field] = {
-    "bytes": Integer("How many.", default=32, minimum=1, maximum=RANDOM_BYTES_MAX),
-    "source": Text("Where they come from; the node's own generator in each case.", choices=_SOURCES),
+    "bytes": Integer("Number of bytes to generate.", default=32, minimum=1, maximum=RANDOM_BYTES_MAX),
+    "source": Text(
+        "Entropy source, for Vault compatibility. Every value uses the node's own generator.", choices=_SOURCES
+    ),
     "format": _FORMAT,
 }
 _HASH: Mapping[str, Field] = {
-    "input": Base64("What to hash, in base64."),
-    "algorithm": Text("The algorithm.", choices=tuple(_HASHES)),
+    "input": Base64("Base64-encoded data to hash."),
+    "algorithm": Text("Hash algorithm. Defaults to sha2-256.", choices=tuple(_HASHES)),
     "format": _FORMAT,
 }
 
@@ -43,9 +45,9 @@ async def _random(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: 
     in_path = {"bytes": ctx.fields.get("count"), "source": ctx.fields.get("origin")}
     if in_path["bytes"] in _SOURCES:
         in_path = {"source": in_path["bytes"]}
-    given = {name: _RANDOM[name].read(value, name) for name, value in in_path.items() if value is not None}
-    count = given.get("bytes", ctx.data["bytes"])
-    return Response(data={"random_bytes": _shown(ctx.random_bytes(count), ctx.data["format"] or "base64")})
+    from_path = {name: _RANDOM[name].read(value, name) for name, value in in_path.items() if value is not None}
+    count = from_path.get("bytes", ctx.data["bytes"])
+    return Response(data={"random_bytes": _encode(ctx.random_bytes(count), ctx.data["format"] or "base64")})
 
 
 async def _hash(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
@@ -53,22 +55,27 @@ async def _hash(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
     if algorithm not in _HASHES:
         raise InvalidArgument(f"the algorithm must be one of {', '.join(_HASHES)}", field="algorithm")
     digest = hashlib.new(_HASHES[algorithm], (ctx.data["input"] or b"")).digest()
-    return Response(data={"sum": _shown(digest, ctx.data["format"] or "hex")})
+    return Response(data={"sum": _encode(digest, ctx.data["format"] or "hex")})
 
 
-def _shown(value: bytes, form: str) -> str:
+def _encode(value: bytes, form: str) -> str:
     return value.hex() if form == "hex" else base64.b64encode(value).decode()
 
 
-_DRAW = {Operation.UPDATE: OperationSpec(_random, "Draw random bytes.", _RANDOM, in_turn=False, reads=True)}
-_DIGEST = {Operation.UPDATE: OperationSpec(_hash, "Hash some bytes.", _HASH, in_turn=False, reads=True)}
-_COUNT = {"count": "How many bytes."}
-_COUNT_OR_SOURCE = {"count": "How many bytes, or a source."}
+_DRAW = {Operation.UPDATE: OperationSpec(_random, "Generate random bytes.", _RANDOM, in_turn=False, reads=True)}
+_DIGEST = {Operation.UPDATE: OperationSpec(_hash, "Hash the input data.", _HASH, in_turn=False, reads=True)}
+_COUNT = {"count": "Number of bytes to generate."}
+_COUNT_OR_SOURCE = {"count": "Number of bytes to generate, or an entropy source."}
 
 TOOL_PATHS = (
-    PathSpec("random", _DRAW, "Random bytes."),
-    PathSpec("random/{count}", _DRAW, "Random bytes.", captures=_COUNT_OR_SOURCE),
-    PathSpec("random/{origin}/{count}", _DRAW, "Random bytes.", captures={**_COUNT, "origin": "As source."}),
-    PathSpec("hash", _DIGEST, "A hash."),
-    PathSpec("hash/{name}", _DIGEST, "A hash.", captures={"name": "The algorithm."}),
+    PathSpec("random", _DRAW, "Generates random bytes."),
+    PathSpec("random/{count}", _DRAW, "Generates random bytes.", captures=_COUNT_OR_SOURCE),
+    PathSpec(
+        "random/{origin}/{count}",
+        _DRAW,
+        "Generates random bytes.",
+        captures={**_COUNT, "origin": "Entropy source, like the source parameter."},
+    ),
+    PathSpec("hash", _DIGEST, "Computes a hash."),
+    PathSpec("hash/{name}", _DIGEST, "Computes a hash.", captures={"name": "Hash algorithm. Defaults to sha2-256."}),
 )

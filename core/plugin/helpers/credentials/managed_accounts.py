@@ -1,6 +1,6 @@
-"""Who changes the password of an account elsewhere: there can be one only, or they would invalidate each other's.
+"""Ensures that only one record rotates an external account's password, since two would invalidate each other's.
 
-managed/<hash of the account>   the path of the record that does
+managed/<hash of the account>   the path of the managing record
 """
 
 from __future__ import annotations
@@ -12,19 +12,21 @@ from holdfast.proto.errors import InvalidArgument
 
 
 async def manage(view: StorageView, account: str, by: str) -> None:
-    """Note it, unless another record that is still there does. account: what tells it from others of the mount. Raises
-    InvalidArgument."""
+    """Register a record as an account's manager. Raises InvalidArgument if another existing record manages it.
+
+    account: identifies the account within the mount.
+    """
     other = (await view.get(_path(account)) or by.encode()).decode(errors="replace")
     if other != by and await view.get(other) is not None:
         raise InvalidArgument(
-            "another role or library of this mount changes the password of this account: delete that one first",
+            "another role or library of this mount rotates the password of this account: delete that one first",
             field="username",
         )
     view.put(_path(account), by.encode())
 
 
 def leave(view: StorageView, account: str) -> None:
-    """Let another one have it."""
+    """Release an account, so that another record can manage it."""
     view.delete(_path(account))
 
 

@@ -1,7 +1,6 @@
-"""Passwords of accounts elsewhere, changed by time or when somebody asks.
+"""Scheduled and on-demand password rotation for external accounts.
 
-A change is stored before it is made (`next_password`), so that whoever leads next makes it if nobody knows whether it
-was.
+The new password is stored (`next_password`) before it is set, so the next leader can finish an interrupted rotation.
 """
 
 from __future__ import annotations
@@ -24,17 +23,20 @@ from holdfast.core.request import Act, Response
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
 
 PAUSE_S, PAUSE_S_MAX = 10, 600
-"""How long a change that failed rests, at first and at most."""
+"""The initial and the maximum backoff after a failed rotation, in seconds."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 class Rotated(msgspec.Struct, frozen=True, kw_only=True):
-    """An account whose password is changed. Times are Unix times, 0 for never.
+    """An account whose password is rotated. Times are Unix times; 0 means never.
 
-    password, rotated: the one that holds, and since when. next_password: what it is being changed to, since `intended`.
-    settles: when it is set once more, since a node that stood still may have set one before. due: when periodic work
-    looks at this. tries, problem: how often a change failed in a row, and why."""
+    password, rotated: the current password and when it was set.
+    next_password, intended: the password being set and when that began.
+    settles: when to set the password once more, because a suspended node may still set an older one.
+    due: when the periodic task next processes this record.
+    tries, problem: the number of consecutive failures and the last error.
+    """
 
     format: int = 1
     rotation_period: int = 0
@@ -53,7 +55,7 @@ class Rotated(msgspec.Struct, frozen=True, kw_only=True):
         return f"<{type(self).__name__}>"
 
     def holding(self, password: str, now: float) -> Self:
-        """The record of an account that took its next password."""
+        """Return the record after a successful rotation to `password`."""
         return msgspec.structs.replace(self, password=password, rotated=now, next_password="", tries=0, problem="")
 
 
@@ -64,7 +66,7 @@ S_contra = TypeVar("S_contra", contravariant=True)
 
 
 class SetsPassword(Protocol[R_contra, S_contra]):
-    """See Rotation.set."""
+    """The type of `Rotation.set`."""
 
     async def __call__(
         self, system: S_contra, role: R_contra, password: str, until: Deadline, /, *, again: datetime | None
@@ -73,14 +75,15 @@ class SetsPassword(Protocol[R_contra, S_contra]):
 
 @dataclass(frozen=True)
 class Rotation(Generic[R, S]):
-    """The accounts that are stored at <folder>/<name>.
+    """Rotates the accounts stored at <folder>/<name>.
 
-    kind: a Rotated.
-    system: where an account is, by its record; raises FailedPrecondition.
-    new: makes a password for it.
-    set: has an account take a password, and may be called again. Returns what is stored in its place where the other
-        system makes it up. again: the time, where somebody may have done so already. Raises NothingDone, or an error of
-        the tree."""
+    kind: a subclass of Rotated.
+    system: returns the external system for a record; raises FailedPrecondition.
+    new: generates a password.
+    set: sets an account's password; must be idempotent. If the external system generates the password, it returns that
+        one. Its `again` argument is the current time if an earlier attempt may have succeeded. Raises NothingDone or a
+        HoldfastError.
+    """
 
     folder: str
     kind: type[R]
@@ -89,10 +92,12 @@ class Rotation(Generic[R, S]):
     set: SetsPassword[R, S]
 
     async def begin(self, ctx: HandlerContext, view: StorageView, name: str, before: R | None, role: R) -> Response:
-        """Store what a password is to be, and have it changed. One that failed may have been set: it is set again.
-        before: the record that is there."""
+        """Store the new password and return the side effect that sets it. before: the stored record, if any.
+
+        The password of a failed rotation is reused, because it may have been set.
+        """
         if before is not None and before.next_password and not before.tries:
-            raise FailedPrecondition("this password is being changed: try again in a minute")
+            raise FailedPrecondition("this password is being changed: retry in a minute")
         now, system = ctx.now.timestamp(), await self.system(view, role)
         password = role.next_password or await self.new(ctx, system)
         intended = msgspec.structs.replace(role, next_password=password, intended=now, due=now + CONFIRMED_S)
@@ -122,14 +127,14 @@ class Rotation(Generic[R, S]):
         return Response(act=Act(do=do, record=record, forget=forget))
 
     def schedule(self, view: StorageView, name: str, before: R | None, role: R, now: float) -> None:
-        """Store a record, to be looked at when something is due next. before: what is stored."""
+        """Store a record and schedule its next rotation. before: the stored record, if any."""
         if not role.next_password:
             at = schedule.change_at(role, now)
             role = msgspec.structs.replace(role, due=min(at, role.settles) if role.settles else at)
         self._store(view, name, before, role)
 
     def delete(self, view: StorageView, name: str, role: R) -> None:
-        """Forget an account, which stays as it is."""
+        """Delete an account's record. The external account is not changed."""
         view.delete(f"{self.folder}/{name}")
         view.delete(due_at(role.due, self.folder, name))
 
@@ -140,7 +145,10 @@ class Rotation(Generic[R, S]):
         view.put(due_at(after.due, self.folder, name), b"")
 
     async def piece(self, context: PeriodicContext, view: StorageView, name: str) -> None:
-        """Do what is due for an account. One step each time: what is changed outside was stored before."""
+        """Run one due step for an account.
+
+        A password is always committed in an earlier step than the one that sets it.
+        """
         role, now = await find(view, f"{self.folder}/{name}", self.kind), context.now.timestamp()
         if role is None or role.due > now:
             return
@@ -148,12 +156,12 @@ class Rotation(Generic[R, S]):
         try:
             system = await self.system(view, role)
             if not role.next_password and not settling:
-                if schedule.change_at(role, now) > now:  # its window was missed
+                if schedule.change_at(role, now) > now:  # the rotation window was missed
                     self.schedule(view, name, role, role, now)
                     return
                 password = await self.new(context, system)
-                at_once = now - SLOT_S
-                intended = msgspec.structs.replace(role, next_password=password, intended=now, due=at_once)
+                immediately = now - SLOT_S
+                intended = msgspec.structs.replace(role, next_password=password, intended=now, due=immediately)
                 self._store(view, name, role, intended)
                 return
             password = role.next_password or role.password
@@ -161,11 +169,11 @@ class Rotation(Generic[R, S]):
         except (HoldfastError, NothingDone) as error:
             if isinstance(error, Fatal):
                 raise
-            refusal = error.error if isinstance(error, NothingDone) else error
+            cause = error.error if isinstance(error, NothingDone) else error
             pause_s = min(PAUSE_S_MAX, PAUSE_S * 2 ** min(role.tries, 10))
-            failed = msgspec.structs.replace(role, tries=role.tries + 1, problem=str(refusal), due=now + pause_s)
+            failed = msgspec.structs.replace(role, tries=role.tries + 1, problem=str(cause), due=now + pause_s)
             self._store(view, name, role, failed)
-            log.warning("static_role_rotation_failed", problem=refusal.reason, tries=failed.tries, again_s=pause_s)
+            log.warning("static_role_rotation_failed", problem=cause.reason, tries=failed.tries, again_s=pause_s)
             return
         after = (
             role.holding(password, now) if role.next_password else msgspec.structs.replace(role, tries=0, problem="")
@@ -176,20 +184,21 @@ class Rotation(Generic[R, S]):
 
 @dataclass(frozen=True)
 class RootRotation(Generic[R]):
-    """The password of the account that an engine itself logs in with, changed to one that nobody is shown.
+    """Rotates an engine's root credentials to a password that is never returned.
 
-    kind: the record at <folder>/<name>, with a `password` and a `next_password`. While a change is under way, either
-    may hold, and who logs in tries both. One that was interrupted is made anew once nobody else can be making it.
-    set: has the account take a password, which may be called again."""
+    kind: the record at <folder>/<name>, with `password` and `next_password`. During a rotation either may be valid, so
+        logins try both. An interrupted rotation is repeated once no other node can still be running it.
+    set: sets the account's password; must be idempotent.
+    """
 
     folder: str
     kind: type[R]
     set: Callable[[R, str, Deadline], Awaitable[None]]
 
     def begin(self, ctx: HandlerContext, view: StorageView, name: str, config: R, password: str) -> Response:
-        """Store what the password is to be, and have it changed."""
+        """Store the new password and return the side effect that sets it."""
         if config.next_password:
-            raise FailedPrecondition("this password is being changed: try again in two minutes")
+            raise FailedPrecondition("this password is being changed: retry in two minutes")
         path, due = f"{self.folder}/{name}", due_at(ctx.now.timestamp() + LATE_S, self.folder, name)
         save(view, path, msgspec.structs.replace(config, next_password=password))
         view.put(due, b"")
@@ -212,7 +221,7 @@ class RootRotation(Generic[R]):
         return Response(act=Act(do=do, record=record, forget=forget))
 
     async def piece(self, context: PeriodicContext, view: StorageView, name: str) -> None:
-        """Make a change that was interrupted."""
+        """Finish an interrupted rotation."""
         path = f"{self.folder}/{name}"
         config = await find(view, path, self.kind)
         if config is None or not config.next_password:

@@ -1,4 +1,4 @@
-"""When a password is due to be changed. Pure."""
+"""Computes when a password is next due for rotation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ except ImportError:  # the extra `databases`
 
 
 class Timed(Protocol):
-    """rotated: when it was changed last. rotation_period, rotation_window: in seconds."""
+    """A rotation schedule. rotated: the Unix time of the last rotation.
+
+    rotation_period, rotation_window: in seconds.
+    """
 
     @property
     def rotated(self) -> float: ...
@@ -27,27 +30,30 @@ class Timed(Protocol):
 
 
 def check(schedule: str) -> None:
-    """Raise InvalidArgument for what is no schedule."""
+    """Raise InvalidArgument for an invalid cron schedule."""
     _next(schedule, 0)
 
 
 def change_at(role: Timed, now: float) -> float:
-    """When a password is to be changed next, as a Unix time. One whose window was missed is changed in the next."""
+    """Return the Unix time of the next rotation. After a missed window, it is the start of the next window."""
     if role.rotation_period:
         return role.rotated + role.rotation_period
-    found = _next(role.rotation_schedule, role.rotated)
-    if role.rotation_window and found + role.rotation_window < now:
+    next_time = _next(role.rotation_schedule, role.rotated)
+    if role.rotation_window and next_time + role.rotation_window < now:
         return _next(role.rotation_schedule, now)
-    return found
+    return next_time
 
 
 def _next(schedule: str, after: float) -> float:
     if cronsim is None:
-        raise FailedPrecondition("this node lacks cronsim: pip install 'holdfast-secrets[databases]'")
+        raise FailedPrecondition(
+            "rotation_schedule requires cronsim, which this node lacks: pip install 'holdfast-secrets[databases]'"
+        )
     try:
-        found: datetime = next(cronsim.CronSim(schedule, datetime.fromtimestamp(after, UTC)))
+        next_time: datetime = next(cronsim.CronSim(schedule, datetime.fromtimestamp(after, UTC)))
     except (cronsim.CronSimError, StopIteration):
         raise InvalidArgument(
-            'rotation_schedule must be five fields of cron in UTC, such as "0 3 * * SAT"', field="rotation_schedule"
+            'rotation_schedule must be a five-field cron expression in UTC, such as "0 3 * * SAT"',
+            field="rotation_schedule",
         ) from None
-    return found.timestamp()
+    return next_time.timestamp()

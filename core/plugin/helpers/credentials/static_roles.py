@@ -1,4 +1,4 @@
-"""Static roles: accounts that were there before, whose password an engine changes by time or when it is asked to."""
+"""Static roles: existing external accounts whose passwords an engine rotates on a schedule or on demand."""
 
 from __future__ import annotations
 
@@ -23,12 +23,14 @@ S = TypeVar("S")
 
 
 class StaticRoles(Folder[R], Generic[R, S]):
-    """See the module. kind: a Rotated with a `username`. What is an engine's own is in its subclass; for `_system`,
-    `_new` and `_set` see Rotation."""
+    """The base class for an engine's static roles. kind: a subclass of Rotated with a `username`.
+
+    Subclasses implement `_system`, `_new` and `_set`, which are the callbacks of Rotation.
+    """
 
     period_s_min = 5
 
-    def __init__(self, path: str, kind: type[R], name: str = "The role's name.", *, tree: bool = False) -> None:
+    def __init__(self, path: str, kind: type[R], name: str = "Name of the role.", *, tree: bool = False) -> None:
         super().__init__(path, kind, "static role", name, tree=tree)
         self._rotation = Rotation(path, kind, self._system, self._new, self._set)
         self.piece = self._rotation.piece
@@ -46,52 +48,56 @@ class StaticRoles(Folder[R], Generic[R, S]):
 
     @abstractmethod
     def _given(self, role: R, now: float) -> dict[str, Any]:
-        """What is answered to who asks for the password."""
+        """Return the response data for a credentials request."""
 
     def _account(self, role: R) -> str:
-        """What tells the role's account from others of the mount."""
-        found: str = role.username
-        return found
+        """Return the string that identifies the role's account within the mount."""
+        username: str = role.username
+        return username
 
     async def _admit(self, ctx: HandlerContext, view: StorageView, before: R | None, after: R) -> bool:  # noqa: ARG002
-        """Whether the password of an account stays as it is until it is due. Raises what hinders the role."""
+        """Validate a role, and return whether to skip the initial rotation. Raises if the role cannot be used."""
         return False
 
     async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A role without its password; and why that cannot be changed, if it cannot."""
+        """Read a role without its password, and with the error of a failing rotation."""
         role = await self.existing(ctx, view)
         problem = {"rotation_tries": role.tries, "rotation_problem": role.problem} if role.tries else {}
         return Response(data={**self.shown(ctx.fields["name"], role), **problem})
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """The account and its password."""
+        """Return the account's current credentials."""
         role = await self.load(ctx, view)
         if not role.password:
-            raise FailedPrecondition("the password was not changed yet, and is not known here: see rotate-role/<name>")
+            raise FailedPrecondition(
+                "the password has not been rotated yet, so Holdfast does not know it: see rotate-role/<name>"
+            )
         return Response(data=self._given(role, ctx.now.timestamp()))
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make a role, which changes the password; or change when that is done."""
+        """Create a role, which rotates its password, or update a role's schedule."""
         name, now = ctx.fields["name"], ctx.now.timestamp()
         before = await self.find(ctx, view)
         after = self._changed(before, {key: value for key, value in ctx.data.items() if value is not None})
-        stays = await self._admit(ctx, view, before, after)
+        skip_rotation = await self._admit(ctx, view, before, after)
         if before is not None and self._account(before) != self._account(after):
             leave(view, self._account(before))
         await manage(view, self._account(after), f"{self.path}/{name}")
-        if before is None and not stays:
+        if before is None and not skip_rotation:
             return await self._rotation.begin(ctx, view, name, None, after)
         after = after if before is not None else msgspec.structs.replace(after, rotated=now)
         self._rotation.schedule(view, name, before, after, now)
         return Response()
 
     def _changed(self, before: R | None, sent: Mapping[str, Any]) -> R:
-        """The role with what was sent. Raises InvalidArgument."""
+        """Return the role with the request's parameters applied. Raises InvalidArgument."""
         sent = {key: value for key, value in sent.items() if key in self.kind.__struct_fields__}
         if before is None and not sent.get("username"):
             raise InvalidArgument("username is missing", field="username")
         if before is not None and sent.get("username", before.username) != before.username:
-            raise InvalidArgument("the username of a static role stays the same: make another role", field="username")
+            raise InvalidArgument(
+                "the username of a static role cannot be changed: create another role", field="username"
+            )
         after: R = self.kind(**sent) if before is None else msgspec.structs.replace(before, **sent)
         if after.rotation_period < self.period_s_min:
             raise InvalidArgument(
@@ -100,7 +106,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         return after
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Forget a role. The account stays."""
+        """Delete a role. The external account remains."""
         role = await self.find(ctx, view)
         if role is not None:
             self._forget(view, ctx.fields["name"], role)
@@ -111,6 +117,6 @@ class StaticRoles(Folder[R], Generic[R, S]):
         leave(view, self._account(role))
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Change a password now."""
+        """Rotate a role's password now."""
         role = await self.load(ctx, view)
         return await self._rotation.begin(ctx, view, ctx.fields["name"], role, role)

@@ -1,6 +1,6 @@
-"""Backups of single things that whoever keeps them cannot read: encrypted under a key that never leaves the mount.
+"""Opaque backups of single objects, encrypted under a key that never leaves the mount.
 
-They open in that mount alone, as long as it is there: for all that a cluster has, there are snapshots.
+They can be restored only to the same mount, while it exists. Use snapshots to back up a whole cluster.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from holdfast.core.request import Operation
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument, PermissionDenied
 
 BACKUP_BYTES_MAX = 1024 * 1024
-"""The largest backup: a request takes no more."""
+"""The maximum size of a backup, which must fit in a request."""
 
 _FORMAT = b"\x01"
 _KEY_BYTES, _NONCE_BYTES = 32, 12
@@ -25,7 +25,7 @@ _UNPACKED_BYTES_MAX = 16 * BACKUP_BYTES_MAX
 
 
 class Means(Protocol):
-    """What a request is given."""
+    """The parts of a handler context that a backup needs."""
 
     @property
     def random_bytes(self) -> Callable[[int], bytes]: ...
@@ -34,8 +34,11 @@ class Means(Protocol):
 
 
 async def sealed(means: Means, view: StorageView, path: str, kind: str, content: bytes) -> bytes:
-    """A backup. path: where the mount keeps its key, made here when there is none. kind: what it is of; it opens as
-    nothing else. Raises FailedPrecondition for what is too large."""
+    """Return an encrypted backup. Raises FailedPrecondition if the content is too large.
+
+    path: the storage path of the mount's backup key, which is generated on first use.
+    kind: the type of object; the backup can be restored only as that type.
+    """
     key = await _key(view, path)
     if key is None:
         key = means.random_bytes(_KEY_BYTES)
@@ -43,13 +46,13 @@ async def sealed(means: Means, view: StorageView, path: str, kind: str, content:
     nonce = means.random_bytes(_NONCE_BYTES)
     packed = await means.compute(zlib.compress, content) if len(content) <= _UNPACKED_BYTES_MAX else content
     backup = _FORMAT + nonce + AESGCM(key).encrypt(nonce, packed, _FORMAT + kind.encode())
-    if len(backup) > BACKUP_BYTES_MAX // 4 * 3:  # it travels as base64
-        raise FailedPrecondition("this is too large for a backup of its own: remove old versions first")
+    if len(backup) > BACKUP_BYTES_MAX // 4 * 3:  # it is sent as base64
+        raise FailedPrecondition("the object is too large for a backup: remove old versions first")
     return backup
 
 
 async def opened(view: StorageView, path: str, kind: str, backup: bytes) -> bytes:
-    """The content of a backup. Raises InvalidArgument for what is none of this mount's."""
+    """Decrypt a backup. Raises InvalidArgument unless this mount created it for this kind of object."""
     key = await _key(view, path)
     nonce, text = backup[1 : 1 + _NONCE_BYTES], backup[1 + _NONCE_BYTES :]
     if key is not None and backup.startswith(_FORMAT) and len(nonce) == _NONCE_BYTES:
@@ -59,17 +62,19 @@ async def opened(view: StorageView, path: str, kind: str, backup: bytes) -> byte
             )
         except (InvalidTag, ValueError):
             pass
-    raise InvalidArgument(f"this is no backup of a {kind} that was made in this mount", field="backup")
+    raise InvalidArgument(f"backup is not a {kind} backup that was created by this mount", field="backup")
 
 
 async def check_may_create(ctx: HandlerContext, path: str) -> None:
-    """Raise PermissionDenied unless the caller may create what a backup holds. path: where, relative to the mount."""
+    """Raise PermissionDenied unless the caller may create the object in a backup. path: relative to the mount."""
     if not await ctx.allows(Operation.CREATE, path):
-        raise PermissionDenied("permission denied: the token's policies do not allow to create what this backup holds")
+        raise PermissionDenied(
+            "permission denied: the token's policies do not allow creating the object in this backup"
+        )
 
 
 async def _key(view: StorageView, path: str) -> bytes | None:
     key = await view.get(path)
     if key is not None and len(key) != _KEY_BYTES:
-        raise Corruption("the key of this mount's backups is damaged: restore this node from its peers")
+        raise Corruption("this mount's backup key is damaged: restore this node from its peers")
     return key

@@ -1,11 +1,11 @@
-"""Keys in the nodes' hardware security module, for engines that have some.
+"""Keys stored in the nodes' hardware security module (HSM).
 
-hsm-leftover/<label>          there when all objects of a key are to be destroyed in the module
-hsm-leftover/<label>:<which>  the same of one object; each holds from when on
+hsm-leftover/<label>          marks all HSM objects of a key for destruction
+hsm-leftover/<label>:<which>  marks one object; each value is the earliest time of destruction
 
-No transaction spans the module. So what is made there for a new key is a leftover first, and none any more with the
-write that stores the key: whatever a crash leaves behind is destroyed. A key that is removed becomes a leftover with
-the same write, and the module may be away meanwhile.
+Transactions cannot include the HSM. A new key's objects are therefore marked as leftovers first, and the write that
+stores the key removes the mark, so objects orphaned by a crash are destroyed. Deleting a key marks it in the same
+write, which works even while the HSM is unavailable.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from holdfast.proto.errors import Fatal, HoldfastError, Unavailable, Unimplement
 LEFTOVER = "hsm-leftover"
 
 TAKEN_S = 120
-"""How long after its intent a new key may still be stored, in seconds; then it is destroyed."""
+"""The time after its intent within which a new key must be stored, in seconds. After that it is destroyed."""
 
 ID_BYTES = 16
 
@@ -30,14 +30,14 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class Hsm(Protocol):
-    """The module of this node. Every method raises Unavailable when the module does not answer."""
+    """This node's HSM. Every method raises Unavailable if the HSM does not respond."""
 
     async def generate(self, label: str, which: bytes, kind: str) -> bytes:
-        """Make a key that never leaves it. Its public half, in DER; empty for a symmetric one."""
+        """Generate a non-exportable key. Return its public key in DER, or b"" for a symmetric key."""
         ...
 
     async def bring(self, label: str, which: bytes, kind: str, private: bytes) -> None:
-        """Put a key there that was made elsewhere, as `import_form` has it. From then on it never leaves the module."""
+        """Import a key in the format of `import_form`. It cannot be exported afterwards."""
         ...
 
     async def use(
@@ -52,55 +52,59 @@ class Hsm(Protocol):
         iv: bytes = b"",
         aad: bytes = b"",
     ) -> bytes:
-        """What a key makes of a value, by the names of JSON Web Algorithms."""
+        """Perform an operation with a key. `algorithm` is a JSON Web Algorithms name."""
         ...
 
     async def destroy(self, label: str, which: bytes = b"") -> None:
-        """Destroy one object of a key, or all. Those that are not there do no harm."""
+        """Destroy one object of a key, or all of them. Missing objects are ignored."""
         ...
 
 
 class NoHsm:
-    """Of a node whose configuration names none."""
+    """The Hsm of a node that has none configured. Every method raises Unavailable."""
 
     async def generate(self, label: str, which: bytes, kind: str) -> bytes:  # noqa: ARG002
-        """See Hsm."""
-        raise Unavailable("this node has no hardware security module, where this key is: see `hsm` in its node.yaml")
+        raise Unavailable(
+            "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
+        )
 
     async def bring(self, label: str, which: bytes, kind: str, private: bytes) -> None:  # noqa: ARG002
-        """See Hsm."""
-        raise Unavailable("this node has no hardware security module, where this key is: see `hsm` in its node.yaml")
+        raise Unavailable(
+            "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
+        )
 
     async def use(self, *args: Any, **more: Any) -> bytes:  # noqa: ARG002
-        """See Hsm."""
-        raise Unavailable("this node has no hardware security module, where this key is: see `hsm` in its node.yaml")
+        raise Unavailable(
+            "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
+        )
 
     async def destroy(self, label: str, which: bytes = b"") -> None:  # noqa: ARG002
-        """See Hsm."""
-        raise Unavailable("this node has no hardware security module, where a deleted key is: see `hsm` in node.yaml")
+        raise Unavailable(
+            "a deleted key is in a hardware security module (HSM), but this node has none: see `hsm` in node.yaml"
+        )
 
 
 def check_there(hsm: Hsm) -> None:
-    """Raise Unimplemented without a module, before anything is entered that only a module could destroy."""
+    """Raise Unimplemented if there is no HSM. Call this before marking a leftover that only an HSM could destroy."""
     if isinstance(hsm, NoHsm):
         raise Unimplemented(
-            "no hardware security module is set up here: name one in the section `hsm` of every node's node.yaml, or"
-            " create the key without it"
+            "no hardware security module (HSM) is configured: add the section `hsm` to every node's"
+            " node.yaml, or create the key without an HSM"
         )
 
 
 def label_of(key_id: str) -> str:
-    """The label of all that belongs to a key in the hardware security module."""
+    """Return the HSM label of all objects of a key."""
     return f"holdfast-{key_id}"
 
 
 def leave(view: StorageView, leftover: str, after: int = 0) -> None:
-    """Have that destroyed in the hardware security module, after a moment in Unix seconds."""
+    """Mark HSM objects for destruction after a Unix time."""
     view.put(f"{LEFTOVER}/{leftover}", str(after).encode())
 
 
 async def public_of_new(hsm: Hsm, label: str, which: bytes, kind: str) -> bytes:
-    """Make a key. Its public half, SubjectPublicKeyInfo; empty for a symmetric one."""
+    """Generate a key. Return its public key as SubjectPublicKeyInfo, or b"" for a symmetric key."""
     der = await hsm.generate(label, which, kind)
     if not der:
         return b""
@@ -109,7 +113,7 @@ async def public_of_new(hsm: Hsm, label: str, which: bytes, kind: str) -> bytes:
 
 
 async def destroy_leftover(hsm: Hsm, context: PeriodicContext, view: StorageView) -> bool:
-    """Destroy what is in the module and belongs to no key any more; whether there may be more."""
+    """Destroy one due leftover in the HSM. Return whether there may be more."""
     for leftover in await view.list(LEFTOVER):
         since = await view.get(f"{LEFTOVER}/{leftover}")
         if since is None or int(since) > context.now.timestamp():

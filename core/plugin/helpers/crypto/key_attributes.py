@@ -1,6 +1,6 @@
-"""What a version of a key may be used for, and when. Pure.
+"""The attributes that restrict a key version's operations and validity period.
 
-A version without attributes, as most are, may be used for everything at any time.
+Most versions have no attributes, and can be used for any operation at any time.
 """
 
 from __future__ import annotations
@@ -17,22 +17,26 @@ from holdfast.proto.errors import FailedPrecondition
 
 ENCRYPT, DECRYPT, SIGN, VERIFY, WRAP, UNWRAP = "encrypt", "decrypt", "sign", "verify", "wrap", "unwrap"
 OPERATIONS = (ENCRYPT, DECRYPT, SIGN, VERIFY, WRAP, UNWRAP)
-_ON_WHAT_IS_THERE = (DECRYPT, VERIFY, UNWRAP)
-"""Possible before and after a version's time: what was encrypted and signed outlives it."""
+_ALWAYS_ALLOWED = (DECRYPT, VERIFY, UNWRAP)
+"""Allowed outside a version's validity period, because ciphertexts and signatures outlive it."""
 
 _LATEST_UNIX_S = 253_402_300_799  # the year 9999
 
 MEMBERS: Mapping[str, Field] = {
-    "enabled": Boolean("Whether the version can be used."),
-    "not_before": Integer("From when it encrypts and signs, in Unix seconds; 0 for always.", maximum=_LATEST_UNIX_S),
-    "expires": Integer("Until when, in Unix seconds; 0 for always.", maximum=_LATEST_UNIX_S),
-    "operations": Texts("What it may be used for; everything by default.", choices=OPERATIONS),
-    "tags": Metadata("Notes of its owner's.", count_max=15, key_bytes_max=512, value_bytes_max=512),
+    "enabled": Boolean("Whether the key version can be used."),
+    "not_before": Integer(
+        "Unix time from which the version can encrypt and sign; 0 for no restriction.", maximum=_LATEST_UNIX_S
+    ),
+    "expires": Integer(
+        "Unix time after which the version can no longer encrypt or sign; 0 for no expiration.", maximum=_LATEST_UNIX_S
+    ),
+    "operations": Texts("Operations that the version may be used for. Defaults to all.", choices=OPERATIONS),
+    "tags": Metadata("Custom tags, as string key-value pairs.", count_max=15, key_bytes_max=512, value_bytes_max=512),
 }
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """operations: () for all. updated: when these were last changed."""
+    """The attributes of a key version. operations: () for all. updated: the time of the last change."""
 
     enabled: bool = True
     not_before: datetime | None = None
@@ -42,42 +46,44 @@ class Attributes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     updated: datetime | None = None
 
     def check(self, operation: str, now: datetime) -> None:
-        """Raise FailedPrecondition unless the version may be used so now."""
+        """Raise FailedPrecondition unless the version may be used for this operation now."""
         if not self.enabled:
             raise FailedPrecondition("this version of the key is disabled: enable it, or use another")
         if self.operations and operation not in self.operations:
             raise FailedPrecondition(f"this version of the key may not be used to {operation}: see its operations")
-        if operation in _ON_WHAT_IS_THERE:
+        if operation in _ALWAYS_ALLOWED:
             return
         if self.not_before and now < self.not_before:
-            raise FailedPrecondition("the time of this version of the key has not come yet: see its not_before")
+            raise FailedPrecondition("this version of the key is not valid yet: see its not_before")
         if self.expires and now >= self.expires:
-            raise FailedPrecondition("this version of the key has expired: rotate the key, or prolong the version")
+            raise FailedPrecondition(
+                "this version of the key has expired: rotate the key, or extend the version's expiration"
+            )
 
     def changed(self, given: Mapping[str, Any], now: datetime) -> Attributes:
-        """With the members that a request sends (`MEMBERS`)."""
+        """Return the attributes updated from a request's parameters (`MEMBERS`)."""
         return msgspec.structs.replace(
             self,
             enabled=self.enabled if given["enabled"] is None else given["enabled"],
-            not_before=_moment(given["not_before"], self.not_before),
-            expires=_moment(given["expires"], self.expires),
+            not_before=_parse_time(given["not_before"], self.not_before),
+            expires=_parse_time(given["expires"], self.expires),
             operations=given["operations"] or self.operations,
             tags=self.tags if given["tags"] is None else given["tags"],
             updated=now,
         )
 
     def followed(self, created: datetime, ttl_s: int) -> Attributes:
-        """Those of the next version, which has its own time."""
+        """Return the attributes for the next version, with a new validity period."""
         expires = created + timedelta(seconds=ttl_s) if ttl_s else None
         return Attributes(expires=expires, operations=self.operations, tags=self.tags)
 
 
 def unix_s(moment: datetime | None) -> int | None:
-    """A moment as requests have it."""
+    """Convert a datetime to Unix seconds; None stays None."""
     return None if moment is None else int(moment.timestamp())
 
 
-def _moment(given: int | None, otherwise: datetime | None) -> datetime | None:
+def _parse_time(given: int | None, otherwise: datetime | None) -> datetime | None:
     if given is None:
         return otherwise
     return datetime.fromtimestamp(given, UTC) if given else None

@@ -12,12 +12,14 @@ _OUTER = bytes(byte ^ 0x5C for byte in range(256))
 
 
 def _for_short_messages() -> Any:
-    """SHA-256 as the interpreter has it built in. OpenSSL's is faster for long messages, and slower to begin, to copy
-    and to end, which is most of the work for a short one."""
-    for name in ("_sha2", "_sha256"):  # as Python 3.12 calls it, and 3.11
+    """Return the interpreter's built-in SHA-256.
+
+    OpenSSL's has more setup overhead, which dominates for short messages.
+    """
+    for name in ("_sha2", "_sha256"):  # its name in Python 3.12 and in 3.11
         try:
             return import_module(name).sha256
-        except ImportError:  # an interpreter that was built without
+        except ImportError:  # built without this module
             continue
     return hashlib.sha256
 
@@ -26,18 +28,18 @@ _sha256 = _for_short_messages()
 
 
 class KeyedHash:
-    """HMAC-SHA-256 (RFC 2104) under a key of at most 64 bytes, which is worked in once: half the cost of each hash."""
+    """HMAC-SHA-256 (RFC 2104) with a key of at most 64 bytes. Precomputing the padded key halves the cost per hash."""
 
     __slots__ = ("_inner", "_outer")
 
     def __init__(self, key: bytes) -> None:
-        assert len(key) <= _BLOCK_BYTES, "a longer key is hashed first, which is not done here"
+        assert len(key) <= _BLOCK_BYTES, "longer keys would have to be hashed first"
         padded = key.ljust(_BLOCK_BYTES, b"\0")
         self._inner = _sha256(padded.translate(_INNER))
         self._outer = _sha256(padded.translate(_OUTER))
 
     def hex(self, message: bytes) -> str:
-        """The hash of a message, as hex digits."""
+        """Return the HMAC of a message in hex."""
         inner = self._inner.copy()
         inner.update(message)
         outer = self._outer.copy()

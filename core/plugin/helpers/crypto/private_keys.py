@@ -1,6 +1,9 @@
-"""Private keys that somebody brings. The library's own check of an RSA key holds up the whole process, at 4096 bits for
-over a second, and with it the heartbeat of a leader. So it is left out, and `checked` stands in its place. To be called
-by `compute`: it works for some hundredths of a second."""
+"""Loads imported private keys.
+
+The library's RSA key validation blocks the whole process, for over a second at 4096 bits, which would delay a leader's
+heartbeats. It is skipped, and `checked` replaces it. Call these functions through `compute`: they take tens of
+milliseconds.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +18,15 @@ _BITS_MAX = 8192
 
 
 def load(key: bytes) -> Any:
-    """A private key that was checked before: PKCS #8 in DER."""
+    """Load a previously validated private key from PKCS #8 DER."""
     return serialization.load_der_private_key(key, None, unsafe_skip_rsa_key_validation=True)
 
 
 def read(text: bytes) -> Any:
-    """A key in DER, PEM or the form of OpenSSH, without a password, checked. Raises ValueError, TypeError and
-    UnsupportedAlgorithm, which may quote it."""
+    """Load and validate an unencrypted key in DER, PEM or OpenSSH format.
+
+    Raises ValueError, TypeError or UnsupportedAlgorithm, whose messages may quote the key.
+    """
     if b"-----BEGIN OPENSSH" in text:
         return checked(serialization.load_ssh_private_key(text, None, unsafe_skip_rsa_key_validation=True))
     if b"-----BEGIN" in text:
@@ -30,9 +35,10 @@ def read(text: bytes) -> Any:
 
 
 def read_pkcs12(data: bytes, password: str) -> bytes:
-    """What a PKCS #12 file holds, as PEM: the key, its certificate and those above. Raises ValueError.
+    """Return the key, certificate and chain of a PKCS #12 file as PEM. Raises ValueError.
 
-    The library leaves its own check out for no such file, and so a process of its own reads it."""
+    The library cannot skip its validation for PKCS #12, so a subprocess reads the file.
+    """
     try:
         done = subprocess.run(  # noqa: S603  (this interpreter, and a text of ours)
             [sys.executable, "-I", "-c", _READ_PKCS12],
@@ -42,9 +48,9 @@ def read_pkcs12(data: bytes, password: str) -> bytes:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise ValueError("it takes too long to read") from None
+        raise ValueError("reading the file timed out") from None
     if done.returncode or not done.stdout:
-        raise ValueError("it is no PKCS #12 file, or has another password")
+        raise ValueError("it is not a PKCS #12 file, or the password is wrong")
     return done.stdout
 
 
@@ -66,7 +72,7 @@ sys.stdout.buffer.write(b"".join(parts))
 
 
 def checked(key: Any) -> Any:
-    """The key. Raises ValueError for an RSA key whose numbers do not belong together."""
+    """Return the key. Raises ValueError for an RSA key whose numbers are inconsistent."""
     if isinstance(key, rsa.RSAPrivateKey):
         if key.key_size > _BITS_MAX:
             raise ValueError("too long")

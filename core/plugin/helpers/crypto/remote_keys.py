@@ -1,5 +1,5 @@
-"""Private keys that are elsewhere, such as in a hardware security module, for what the library signs with its own kind
-of keys: certificates, and requests for them."""
+"""Signs certificates and CSRs with remote private keys, such as keys in an HSM, which the library cannot
+use directly."""
 
 from __future__ import annotations
 
@@ -13,8 +13,10 @@ _BASES: tuple[Any, ...] = (ec.EllipticCurvePrivateKey, rsa.RSAPrivateKey)
 
 
 async def signed(build: Callable[[Any], bytes], public: bytes, sign: Callable[[bytes], Awaitable[bytes]]) -> bytes:
-    """What `build` makes with a private key whose `sign` waits for an answer. It is called twice, and has to ask for a
-    signature of the same data each time. public: the key's public half, in DER."""
+    """Return the output of `build` for a private key that signs asynchronously.
+
+    `build` is called twice and must sign the same data both times. public: the public key in DER.
+    """
     key, asked = serialization.load_der_public_key(public), list[bytes]()
 
     def remember(data: bytes) -> bytes:
@@ -25,14 +27,14 @@ async def signed(build: Callable[[Any], bytes], public: bytes, sign: Callable[[b
     signature = await sign(asked[0])
 
     def give(data: bytes) -> bytes:
-        assert data == asked[0], "it is built anew from the same"
+        assert data == asked[0], "the second build must sign the same data"
         return signature
 
     return build(_key(key, give))
 
 
 def _key(public: Any, sign: Callable[[bytes], bytes]) -> Any:
-    """What the library takes for a private key: it looks at the class, and calls `sign` and `public_key`."""
+    """Return a stand-in private key. The library only checks its class and calls `sign` and `public_key`."""
     base = _BASES[isinstance(public, rsa.RSAPublicKey)]
     members: dict[str, Any] = dict.fromkeys(base.__abstractmethods__, _refuse)
     members["public_key"] = lambda _: public
@@ -42,4 +44,4 @@ def _key(public: Any, sign: Callable[[bytes], bytes]) -> Any:
 
 
 def _refuse(*_: Any, **__: Any) -> Any:
-    raise TypeError("this key is elsewhere")
+    raise TypeError("a remote key can only sign")

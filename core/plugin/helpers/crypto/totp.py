@@ -1,5 +1,6 @@
-"""A key and its codes (RFC 6238), and its URL as authenticator apps read it:
-https://github.com/google/google-authenticator/wiki/Key-Uri-Format. Pure."""
+"""TOTP keys and codes (RFC 6238), and the key URL format of authenticator apps:
+https://github.com/google/google-authenticator/wiki/Key-Uri-Format.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ ALGORITHMS: dict[str, type[hashes.SHA1 | hashes.SHA256 | hashes.SHA512]] = {
 
 
 class Key(Redacted, frozen=True, kw_only=True):
-    """What is stored of a key. skew: how many periods before and after the present one are taken."""
+    """A stored TOTP key. skew: the number of periods before and after the current one whose codes are accepted."""
 
     format: int = 1
     secret: bytes
@@ -37,44 +38,44 @@ class Key(Redacted, frozen=True, kw_only=True):
     skew: int
 
     def period_at(self, now: datetime) -> int:
-        """The number of the period that a moment is in, counted from 1970."""
+        """Return the number of the period that contains a time, counted from 1970."""
         return int(now.timestamp()) // self.period_s
 
     def code(self, period: int) -> str:
-        """The code of a period."""
+        """Return the code for a period."""
         algorithm = ALGORITHMS[self.algorithm]()
         return HOTP(self.secret, self.digits, algorithm, enforce_key_length=False).generate(period).decode()
 
     def period_of(self, code: str, now: datetime) -> int | None:
-        """The period that a code is of, if it is one that is taken now."""
-        present = self.period_at(now)
-        found = None
-        for period in range(present - self.skew, present + self.skew + 1):
+        """Return the period of a code if it is currently acceptable, and otherwise None."""
+        current = self.period_at(now)
+        matched = None
+        for period in range(current - self.skew, current + self.skew + 1):
             if hmac.compare_digest(self.code(period).encode(), code.encode(errors="replace")):
-                found = period
-        return found
+                matched = period
+        return matched
 
     def url(self) -> str:
-        """For an app to read."""
+        """Return the otpauth:// URL for an authenticator app."""
         label = f"{quote(self.issuer, safe='')}:{quote(self.account_name, safe='@')}"
-        members = {
+        parameters = {
             "algorithm": self.algorithm,
             "digits": self.digits,
             "issuer": self.issuer,
             "period": self.period_s,
             "secret": base64.b32encode(self.secret).decode().rstrip("="),
         }
-        return f"otpauth://totp/{label}?{urlencode(members, quote_via=quote)}"
+        return f"otpauth://totp/{label}?{urlencode(parameters, quote_via=quote)}"
 
     def shown(self, pixels: int) -> dict[str, str]:
-        """The key for whoever is to put it into an app, as Vault shows it: its URL and, with `pixels`, its QR code."""
+        """Return the enrollment data in Vault's format: the URL and, if `pixels` is nonzero, a QR code."""
         url = self.url()
         return {"url": url} | ({"barcode": base64.b64encode(_qr_code(url, pixels)).decode()} if pixels else {})
 
 
 def _qr_code(url: str, pixels: int) -> bytes:
-    """A PNG."""
-    import segno  # only who asks for one needs the library
+    """Return a QR code as a PNG."""
+    import segno  # imported only when a QR code is requested
 
     code, image = segno.make_qr(url, error="m"), io.BytesIO()
     modules = code.symbol_size()[0]
@@ -83,40 +84,42 @@ def _qr_code(url: str, pixels: int) -> bytes:
 
 
 def from_url(url: str) -> dict[str, Any]:
-    """The members of a request that a URL stands for. Raises InvalidArgument."""
+    """Parse an otpauth:// URL into request parameters. Raises InvalidArgument."""
     try:
         parts = urlsplit(url.strip())
-        members = {name.lower(): values[-1] for name, values in parse_qs(parts.query).items()}
+        parameters = {name.lower(): values[-1] for name, values in parse_qs(parts.query).items()}
         if (parts.scheme.lower(), parts.netloc.lower()) != ("otpauth", "totp"):
             raise ValueError
         issuer, colon, account = unquote(parts.path.removeprefix("/")).rpartition(":")
-        period, digits = int(members.get("period", 30)), int(members.get("digits", 6))
+        period, digits = int(parameters.get("period", 30)), int(parameters.get("digits", 6))
     except ValueError:
         # Not chained: the cause may quote the key.
-        raise InvalidArgument("url must be as otpauth://totp/Issuer:account?secret=BASE32 is", field="url") from None
+        raise InvalidArgument(
+            "url must have the form otpauth://totp/Issuer:account?secret=BASE32", field="url"
+        ) from None
     return {
-        "key": members.get("secret", ""),
-        "issuer": members.get("issuer") or (issuer if colon else ""),
+        "key": parameters.get("secret", ""),
+        "issuer": parameters.get("issuer") or (issuer if colon else ""),
         "account_name": account.strip(),
-        "algorithm": members.get("algorithm", ""),
+        "algorithm": parameters.get("algorithm", ""),
         "period": period if 0 < period <= 86_400 else 0,
         "digits": digits,
     }
 
 
 def secret_of(text: str, field: str) -> bytes:
-    """A key in base32, as services show it: in groups, in any letter case, with its end filled up or not."""
+    """Decode a base32 key, ignoring spaces, dashes, letter case and padding."""
     packed = "".join(text.split()).replace("-", "").rstrip("=").upper()
     try:
         secret = base64.b32decode(packed + "=" * (-len(packed) % 8))
     except (ValueError, binascii.Error):
         secret = b""
     if not secret:
-        raise InvalidArgument(f"{field} holds no key in base32", field=field)
+        raise InvalidArgument(f"{field} does not contain a valid base32 key", field=field)
     return secret
 
 
 def check_name(name: str, field: str) -> None:
-    """Raise InvalidArgument for an issuer or account that no app could tell from the other."""
+    """Raise InvalidArgument for an issuer or account name that would make the URL's label ambiguous."""
     if ":" in name or not name.isprintable():
         raise InvalidArgument(f"{field} must be printable, without a colon", field=field)
