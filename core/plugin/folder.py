@@ -47,20 +47,20 @@ class Folder(Generic[R]):
         about: str,
         *,
         several: str = "The roles.",
-        reading: str = "Read a role.",
-        deletion: str = "Delete a role.",
+        reading: str = "",
+        deletion: str = "",
         patch: OperationSpec | None = None,
     ) -> tuple[PathSpec, ...]:
         """Return the list path and the record path. The string arguments are their help."""
         operations = {
-            Operation.READ: OperationSpec(self.read, reading),
+            Operation.READ: OperationSpec(self.read, reading or f"Read the {self._one}."),
             Operation.UPDATE: write,
-            Operation.DELETE: OperationSpec(self.delete, deletion),
+            Operation.DELETE: OperationSpec(self.delete, deletion or f"Delete the {self._one}."),
         }
         if patch is not None:
             operations[Operation.PATCH] = patch
         if self._tree:
-            operations[Operation.LIST] = OperationSpec(self.names, "List the names.", PAGING)
+            operations[Operation.LIST] = OperationSpec(self.names, f"List the {self._one} names.", PAGING)
             return (PathSpec(f"{self.path}/{{{self._capture}...}}", operations, about, captures=self.captures),)
         return (
             self.list_path(self.path, several),
@@ -69,7 +69,9 @@ class Folder(Generic[R]):
 
     def list_path(self, path: str, several: str) -> PathSpec:
         """Return a path that lists the records."""
-        return PathSpec(path, {Operation.LIST: OperationSpec(self.names, "List the names.", PAGING)}, several)
+        return PathSpec(
+            path, {Operation.LIST: OperationSpec(self.names, f"List the {self._one} names.", PAGING)}, several
+        )
 
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
         """List the record names."""

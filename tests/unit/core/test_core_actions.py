@@ -145,7 +145,7 @@ async def test_an_action_takes_a_token_and_a_policy_and_sudo_where_it_says_so() 
 
 async def test_what_is_wrong_with_an_action_is_shown_to_those_who_may_have_it_done() -> None:
     node, levers, _device = await with_levers()
-    with pytest.raises(InvalidArgument, match="does not take"):
+    with pytest.raises(InvalidArgument, match="unsupported parameter"):
         await node.ask("update", "sys/levers/cluster", {"x": 1})
     with pytest.raises(Unauthenticated):
         await node.ask("update", "sys/levers/cluster", {"x": 1}, token="")

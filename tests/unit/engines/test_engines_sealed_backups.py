@@ -52,5 +52,5 @@ async def test_a_backup_is_restored_only_by_who_may_create_what_it_holds(
     made = await node.ask("read", backup)
     rules = f'path "{restore}" {{ capabilities = ["update"] }}'
     limited = await token(node, rules)
-    with pytest.raises(PermissionDenied, match="what this backup holds"):
+    with pytest.raises(PermissionDenied, match="the object in this backup"):
         await node.ask("update", restore, made, token=limited)
