@@ -172,7 +172,7 @@ class _Kept(msgspec.Struct):
 
 def test_a_record_that_could_not_be_read_again_is_not_stored() -> None:
     view, number = MemoryView(), json.loads("20301231")
-    with pytest.raises(InvalidArgument, match="another type"):
+    with pytest.raises(InvalidArgument, match="cannot be stored"):
         save(view, "kept", _Kept(name=number))
     assert not view.wrote
     save(view, "kept", _Kept(name="20301231"))
