@@ -1,2 +1,3 @@
-"""Layer 5: everything that speaks to clients. One interceptor for all calls, and a folder for each protocol that
-translates to it."""
+"""Layer 5: the client-facing APIs. All calls pass through one interceptor; each protocol has a subpackage that
+translates its requests.
+"""

@@ -1,4 +1,4 @@
-"""The seam between the protocols and the network: ASGI 3 with trailers and its TLS extension."""
+"""The interface between the protocols and the HTTP server: ASGI 3 with the trailers and TLS extensions."""
 
 from __future__ import annotations
 

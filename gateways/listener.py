@@ -1,7 +1,7 @@
-"""The client port. The only file that knows which server stands between the network and ASGI.
+"""The client port. This is the only module that depends on the HTTP server, h2corn.
 
-The server reads its certificates once. So renewing them, or the authorities whose client certificates are taken,
-means a second server on the same socket: it accepts from there on, and the first one ends when its last call has.
+The server reads its certificates once. To reload them or the trusted client CAs, a second server is started on the same
+socket. It accepts all new connections, and the first server exits after its last call.
 """
 
 from __future__ import annotations
@@ -34,15 +34,17 @@ from holdfast.gateways.common.limits import (
 )
 from holdfast.gateways.login_page import is_login_page, serve_login_page
 
-# What the client port serves: one ASGI application, which distinguishes the protocols by content type and path.
+# One ASGI application serves the client port and distinguishes the protocols by content type and path.
 
 _NOT_FOUND = b'{"errors":["nothing is served here: Vault\'s API is below /v1/"]}\n'
 
 
 class Gateways:
-    """grpc: serves calls of gRPC, whose paths name a service. vault: serves what is below `/v1/`. azure: serves the
-    paths of Azure Key Vault. aws: serves operations of AWS Secrets Manager, which a header names. Beside them there is
-    one page, for people whom another application sends here to log in."""
+    """Dispatches each request to the gateway of its protocol, or serves the OIDC login page.
+
+    grpc: for the gRPC content type. vault: for paths under `/v1/`. azure: for Azure Key Vault's paths. aws: for
+        requests with an X-Amz-Target header.
+    """
 
     def __init__(self, *, grpc: App, vault: App, azure: App, aws: App) -> None:
         self._grpc = grpc
@@ -51,8 +53,8 @@ class Gateways:
         self._aws = aws
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
-        if scope.get("type") == "websocket":  # `vault events` asks for one
+        """Serve one request."""
+        if scope.get("type") == "websocket":  # `vault events` requests a WebSocket
             await _not_found(send, "websocket.http.response")
             return
         if (b"content-type", b"application/grpc") in scope["headers"] or _is_grpc(scope):
@@ -80,7 +82,7 @@ async def _not_found(send: Send, kind: str) -> None:
 
 
 def _is_grpc(scope: Scope) -> bool:
-    """Whether a subtype is named, as in application/grpc+proto."""
+    """Return whether the content type is gRPC, also with a subtype as in application/grpc+proto."""
     return any(name == b"content-type" and value.startswith(b"application/grpc") for name, value in scope["headers"])
 
 
@@ -91,13 +93,13 @@ _Configured = tuple[h2corn.Config, _PreparedTls]
 BACKLOG = 1024
 
 DRAIN_RENEWED_S = 6 * 3600.0
-"""How long calls may go on that began under certificates which are renewed by now: as long as the longest stream."""
+"""How long calls may continue after a certificate reload: as long as the longest stream."""
 
 FLUSH_S = 0.5
-"""How long the last answers may take to leave."""
+"""How long shutdown waits for the last responses to be sent."""
 
 AGAIN_S = 0.2
-"""How long after a failure the port is served again."""
+"""The delay before the server is restarted after a failure."""
 
 KEEPALIVE_IDLE_S = 60
 KEEPALIVE_PROBES = 4
@@ -105,7 +107,9 @@ KEEPALIVE_INTERVAL_S = 5
 
 
 class Listener:
-    """Serves an application over TLS, HTTP/2 and HTTP/1.1. address: host and port; a name stands for all it has."""
+    """Serves an application over TLS, with HTTP/2 and HTTP/1.1. address: host and port; a host name binds all its
+    addresses.
+    """
 
     def __init__(self, app: App, *, address: tuple[str, int], cert_file: Path, key_file: Path) -> None:
         self._app = app
@@ -120,29 +124,31 @@ class Listener:
         self._changes: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
-        """Listen. Raises OSError when the address cannot be bound, or a certificate cannot be read."""
+        """Start listening. Raises OSError if the address cannot be bound or a certificate cannot be read."""
         self._sockets = _bound(self._address)
         await self._serve_anew(*self._configured())
 
     @property
     def port(self) -> int:
-        """The port it listens on."""
+        """The bound port."""
         return int(self._sockets[0].getsockname()[1])
 
     def reload_certificate(self) -> None:
-        """Read the certificate again. Connections that begin soon after see the new one; calls under way go on.
+        """Reload the certificate for new connections. Calls in progress continue.
 
-        Raises OSError when it cannot be used; everything stays as it was then."""
+        Raises OSError, and changes nothing, if the certificate cannot be used.
+        """
         if self._sockets:
             change = asyncio.get_running_loop().create_task(self._change(self._configured()), name="client port")
             self._changes.add(change)
             change.add_done_callback(self._changes.discard)
 
     async def trust(self, authorities: Sequence[str]) -> None:
-        """Ask clients for a certificate, and take what one of these (PEM) vouches for; who has none is served too.
+        """Request client certificates, and accept those that one of these CAs (PEM) issued.
 
-        A client that shows another certificate is turned away in the handshake. Raises OSError for what is none. Before
-        `start`, it counts from there on."""
+        A client without a certificate is still served; a client with an untrusted one fails the handshake. May be
+        called before `start`. Raises OSError for an invalid CA certificate.
+        """
         before, self._authorities = self._authorities, "\n".join(authorities).encode()
         try:
             configured = self._configured()
@@ -153,7 +159,7 @@ class Listener:
             await self._change(configured)
 
     def takes(self, authority: str) -> bool:
-        """Whether client certificates can be judged by an authority (PEM)."""
+        """Return whether a CA certificate (PEM) can be used to verify client certificates."""
         try:
             self._configured(authority.encode())
         except OSError:
@@ -161,7 +167,7 @@ class Listener:
         return True
 
     def close(self) -> None:
-        """Take no more connections, and send clients elsewhere. Calls under way go on."""
+        """Stop accepting connections and tell clients to reconnect elsewhere. Calls in progress continue."""
         for change in self._changes:
             change.cancel()
         for server in self._serving:
@@ -170,7 +176,7 @@ class Listener:
             self._sockets.pop().close()
 
     async def stop(self) -> None:
-        """End, once the answers have left that clients read at once."""
+        """Close the listener and wait briefly for pending responses to be sent."""
         self.close()
         if self._serving:
             await asyncio.wait(list(self._serving.values()), timeout=FLUSH_S)
@@ -185,14 +191,14 @@ class Listener:
                 server.shutdown()
 
     async def _serve_anew(self, config: h2corn.Config, tls: _PreparedTls) -> None:
-        """The way that h2corn's own supervisor takes; `Server.serve` writes a banner between the node's log lines."""
+        """Start a server the way h2corn's supervisor does, because `Server.serve` would write a banner into the log."""
         server = h2corn.Server(self._app, config)
         with contextlib.ExitStack() as undo:
             files = []
             for bound in self._sockets:
                 files.append(os.dup(bound.fileno()))
                 undo.callback(os.close, files[-1])
-            undo.pop_all()  # they are the server's from here on
+            undo.pop_all()  # the server owns them from here on
         serving = asyncio.create_task(server._serve_worker_fds(files, prepared_tls=tls), name="client port")  # noqa: SLF001
         self._serving[server] = serving
         serving.add_done_callback(lambda ended: self._ended(server, ended))
@@ -200,8 +206,10 @@ class Listener:
         self._accepting = server
 
     def _ended(self, server: h2corn.Server, serving: asyncio.Task[None]) -> None:
-        """The server gives up when it cannot take a connection, as when the process may open no more files. Another one
-        takes its place on the same sockets, whether or not earlier ones still finish their calls."""
+        """Restart the accepting server if it failed, as it does when the process runs out of file descriptors.
+
+        The new server uses the same sockets, even if earlier servers are still finishing their calls.
+        """
         del self._serving[server]
         error = None if serving.cancelled() else serving.exception()
         if server is not self._accepting:
@@ -233,16 +241,16 @@ class Listener:
             lifespan="off",
             access_log=False,
             log_format="json",
-            date_header=True,  # by which Vault's agent tells the age of what it keeps
+            date_header=True,  # Vault Agent computes the age of cached responses from it
             limit_connections=connections_max(),
             limit_concurrency=OPEN_MAX,
             max_concurrent_streams=STREAMS_PER_CONNECTION_MAX,
             limit_request_head_size=HEAD_BYTES_MAX,
             h2_max_header_block_size=HEAD_BYTES_MAX,
             h2_max_header_list_size=METADATA_BYTES_MAX,
-            h2_initial_stream_window_size=RECEIVED_BYTES_MAX,  # so much may come that nobody reads
+            h2_initial_stream_window_size=RECEIVED_BYTES_MAX,  # bounds unread input per stream
             request_policies=(
-                h2corn.RequestPolicy(  # the gateways bound sizes, because only they know what streams
+                h2corn.RequestPolicy(  # the gateways limit sizes, because only they know which calls stream
                     path="/*",
                     max_request_body_size=0,
                     timeout_request_body_idle=STALL_S,
@@ -261,13 +269,13 @@ class Listener:
 
 
 def connections_max() -> int:
-    """How many connections the port takes."""
+    """Return the maximum number of client connections."""
     files_max, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return CONNECTIONS_MAX if files_max == resource.RLIM_INFINITY else min(CONNECTIONS_MAX, files_max // 2)
 
 
 def _bound(address: tuple[str, int]) -> list[socket.socket]:
-    """Listening sockets that no second process can share."""
+    """Return listening sockets that no other process can share."""
     host, port = address
     found = {(family, where) for family, _, _, _, where in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
     with contextlib.ExitStack() as undo:
@@ -277,7 +285,7 @@ def _bound(address: tuple[str, int]) -> list[socket.socket]:
 
 
 def _listening(family: int, where: Any) -> socket.socket:
-    """Connections whose other side is gone without a word are found by the kernel: they inherit these settings."""
+    """Return a listening socket. Connections inherit its TCP keepalive settings, which detect dead peers."""
     bound = socket.socket(family, socket.SOCK_STREAM)
     try:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -1,5 +1,5 @@
-"""The page on which people log in for another application: where an OpenID client sends their browser (the
-`authorization_endpoint`). One static page. Its script uses Vault's API like any client, and keeps nothing.
+"""The login page of the OIDC provider (its `authorization_endpoint`). The page is static: its script uses Vault's API
+like any client and stores nothing.
 """
 
 from __future__ import annotations
@@ -132,11 +132,11 @@ _HEADERS = [
 
 
 def is_login_page(scope: Scope) -> bool:
-    """Whether a request is for the page."""
+    """Return whether a request is for the login page."""
     return scope["method"] in ("GET", "HEAD") and _PATH.fullmatch(scope["path"]) is not None
 
 
 async def serve_login_page(scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG001  (an ASGI application)
-    """Answer with the page."""
+    """Send the login page."""
     await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
     await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else PAGE})

@@ -106,7 +106,9 @@ class Cloud:
                     found = _ask(iam, "get_group_policy", GroupName=group, PolicyName=name)["PolicyDocument"]
                     documents.append(found if isinstance(found, str) else json.dumps(found))
             if not arns and not documents:  # AWS would take it for no bounds at all
-                raise NothingDone(FailedPrecondition("the role's iam_groups allow nothing: give them policies"))
+                raise NothingDone(
+                    FailedPrecondition("the role's iam_groups have no policies: attach policies to the groups")
+                )
         more: dict[str, Any] = {"DurationSeconds": asked.duration_s}
         if asked.kind in (ASSUMED, FEDERATED):
             more |= {"PolicyArns": [{"arn": arn} for arn in dict.fromkeys(arns)]} if arns else {}
@@ -199,7 +201,7 @@ def _session() -> Any:
         import botocore.session
     except ImportError:
         raise FailedPrecondition(
-            "this node lacks botocore: pip install 'holdfast-secrets[aws]' on every node"
+            "botocore is not installed on this node: run pip install 'holdfast-secrets[aws]' on every node"
         ) from None
     for name in ("botocore", "urllib3"):
         logging.getLogger(name).setLevel(logging.WARNING)  # below, they log requests and answers
@@ -233,7 +235,7 @@ def _client(service: str, root: Root, until: Deadline) -> Any:
             )
     except (exceptions.BotoCoreError, ValueError) as error:
         raise NothingDone(
-            FailedPrecondition(f"no client for AWS can be made ({type(error).__name__}): see region in config/root")
+            FailedPrecondition(f"cannot create an AWS client ({type(error).__name__}): check region in config/root")
         ) from None
 
     def in_time(**_: Any) -> None:
@@ -252,20 +254,22 @@ def _ask(client: Any, operation: str, **arguments: Any) -> Any:
         raise _refusal(str(error.response.get("Error", {}).get("Code", ""))) from None
     except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError):
         raise NothingDone(
-            FailedPrecondition("there is no key for AWS: write access_key and secret_key to config/root")
+            FailedPrecondition("no AWS credentials are configured: write access_key and secret_key to config/root")
         ) from None
     except (exceptions.EndpointConnectionError, exceptions.ConnectTimeoutError, exceptions.ProxyConnectionError):
-        raise NothingDone(Unavailable("AWS cannot be reached: see the node's network and the endpoints")) from None
+        raise NothingDone(
+            Unavailable("AWS cannot be reached: check the node's network and the endpoints in config/root")
+        ) from None
     except exceptions.BotoCoreError as error:
-        raise Unavailable(f"AWS did not answer ({describe_failure(error)}): try again") from None
+        raise Unavailable(f"AWS did not respond ({describe_failure(error)}): retry") from None
 
 
 def _refusal(code: str) -> Exception:
     shown = code if code.isascii() and code.replace(".", "").isalnum() and len(code) <= 64 else "an unknown error"
     if code in _THROTTLED:
-        return NothingDone(Overloaded("AWS is asked for too much at once: try again in a moment"))
+        return NothingDone(Overloaded("AWS is throttling requests: retry in a moment"))
     if code in _FAILED:
-        return Unavailable(f"AWS does not serve this now ({shown}): try again later")
+        return Unavailable(f"AWS is temporarily unavailable ({shown}): retry later")
     return _Refused(shown)
 
 
@@ -273,7 +277,7 @@ class _Refused(NothingDone):
     """By AWS. code: its name there."""
 
     def __init__(self, code: str) -> None:
-        what = f"AWS refuses this ({code}): see the role, and what the key in config/root may do"
+        what = f"AWS rejected the request ({code}): check the role and the permissions of the key in config/root"
         super().__init__(FailedPrecondition(what))
         self.code = code
 

@@ -64,26 +64,33 @@ _TOKEN_S_MAX = {ASSUMED: 12 * 3600, FEDERATED: 36 * 3600, SESSION: 36 * 3600}
 """How long a token of STS lives: by default, at least and at most."""
 
 _ROOT: Mapping[str, Field] = {
-    "access_key": Text("The key that makes the others; without one, AWS's chain of the node counts.", default=None),
-    "secret_key": Text("Its secret. It is never shown.", secret=True, default=None),
-    "region": Text("The region that is asked.", default=None),
-    "iam_endpoint": Text("Another endpoint for IAM: a URL.", default=None),
-    "sts_endpoint": Text("Another one for STS.", default=None),
-    "sts_region": Text("Another region for STS.", default=None),
-    "sts_fallback_endpoints": Texts("Asked in turn where sts_endpoint cannot be reached.", default=None),
-    "sts_fallback_regions": Texts("Their regions, in the same order.", default=None, distinct=False),
-    "username_template": Text("What the names of users and sessions are made of.", bytes_max=2048, default=None),
-    "max_retries": Integer("Taken for Vault's clients: what failed is not sent again.", minimum=-1, default=None),
+    "access_key": Text(
+        "The access key id that the engine uses. If omitted, the node's default AWS credential chain is used.",
+        default=None,
+    ),
+    "secret_key": Text("The secret access key. It is never returned.", secret=True, default=None),
+    "region": Text("The AWS region.", default=None),
+    "iam_endpoint": Text("A custom URL for the IAM endpoint.", default=None),
+    "sts_endpoint": Text("A custom URL for the STS endpoint.", default=None),
+    "sts_region": Text("A custom region for STS.", default=None),
+    "sts_fallback_endpoints": Texts("STS endpoints to try in order if sts_endpoint cannot be reached.", default=None),
+    "sts_fallback_regions": Texts(
+        "The regions of sts_fallback_endpoints, in the same order.", default=None, distinct=False
+    ),
+    "username_template": Text("The template for the names of users and sessions.", bytes_max=2048, default=None),
+    "max_retries": Integer(
+        "Accepted for compatibility with Vault: failed requests are not retried.", minimum=-1, default=None
+    ),
 }
 _LEASE: Mapping[str, Field] = {
-    "lease": Duration("How long a user lives at first.", required=True),
-    "lease_max": Duration("How long it may be renewed.", required=True),
+    "lease": Duration("The initial TTL of an IAM user's lease.", required=True),
+    "lease_max": Duration("The maximum TTL of the lease, including renewals.", required=True),
 }
 _CREDS: Mapping[str, Field] = {
-    "ttl": Duration("How long a token is to live."),
-    "role_arn": Text("Which of the role's role_arns is to be assumed."),
+    "ttl": Duration("The TTL of STS credentials."),
+    "role_arn": Text("The ARN of the IAM role to assume: one of the role's role_arns."),
     "role_session_name": Text("The name of the session.", pattern=r"[\w+=,.@-]{2,64}", rule="2 to 64 letters or =,.@-"),
-    "mfa_code": Text("What the MFA device shows.", pattern=r"\d{6}", rule="6 digits"),
+    "mfa_code": Text("The current code of the MFA device.", pattern=r"\d{6}", rule="6 digits"),
 }
 
 
@@ -91,7 +98,7 @@ class AwsEngine:
     """Stateless: everything is in the view. cloud: AWS."""
 
     type = "aws"
-    help = "Keys of AWS that end with their lease, with the meanings of Vault's engine."
+    help = "Dynamic AWS credentials, compatible with Vault's AWS engine."
     period_s = 10
 
     def __init__(self, cloud: Cloud | None = None) -> None:
@@ -105,34 +112,47 @@ class AwsEngine:
         """See Engine."""
         role = self._roles.captures
         creds = {
-            Operation.READ: OperationSpec(self.creds, "Have them made.", _CREDS, writes=True, in_turn=False),
-            Operation.UPDATE: OperationSpec(self.creds, "The same.", _CREDS, writes=True, in_turn=False),
+            Operation.READ: OperationSpec(self.creds, "Generate credentials.", _CREDS, writes=True, in_turn=False),
+            Operation.UPDATE: OperationSpec(self.creds, "Generate credentials.", _CREDS, writes=True, in_turn=False),
         }
         return (
             PathSpec(
                 "config/root",
                 {
-                    Operation.READ: OperationSpec(self.read_root, "Read it, without the secret."),
-                    Operation.UPDATE: OperationSpec(self.write_root, "Write it, or change what is sent.", _ROOT),
+                    Operation.READ: OperationSpec(self.read_root, "Read the configuration, without the secret key."),
+                    Operation.UPDATE: OperationSpec(
+                        self.write_root,
+                        "Create or update the configuration. Omitted parameters keep their values.",
+                        _ROOT,
+                    ),
                 },
-                "Whom the engine asks AWS as.",
+                "The credentials and endpoints that the engine uses to call AWS.",
             ),
             PathSpec(
                 "config/lease",
                 {
-                    Operation.READ: OperationSpec(self.read_lease, "Read it."),
-                    Operation.UPDATE: OperationSpec(self.write_lease, "Write it.", _LEASE),
+                    Operation.READ: OperationSpec(self.read_lease, "Read the lease configuration."),
+                    Operation.UPDATE: OperationSpec(self.write_lease, "Write the lease configuration.", _LEASE),
                 },
-                "How long users live.",
+                "The lease TTLs of IAM users.",
             ),
             PathSpec(
                 "config/rotate-root",
-                {Operation.UPDATE: OperationSpec(self._root.rotate, "Change it to one that nobody is shown.")},
-                "The engine's own key.",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self._root.rotate, "Rotate the engine's access key. The new secret key is never returned."
+                    )
+                },
+                "Rotates the engine's own access key.",
             ),
             *self._roles.paths(),
-            PathSpec("creds/{name}", creds, "Keys of AWS.", captures=role),
-            PathSpec("sts/{name}", creds, "Keys of AWS: tokens of STS where the role gives both.", captures=role),
+            PathSpec("creds/{name}", creds, "Generates AWS credentials.", captures=role),
+            PathSpec(
+                "sts/{name}",
+                creds,
+                "Generates AWS credentials, preferring STS if the role allows several types.",
+                captures=role,
+            ),
             *self._static.paths(),
         )
 
@@ -142,7 +162,7 @@ class AwsEngine:
         """Without the secret, as Vault shows it."""
         root = await find(view, f"{CONFIG}/{ROOT}", Root)
         if root is None:
-            raise NotFound("there is no configuration")
+            raise NotFound("the engine is not configured")
         shown = {name: getattr(root, name) for name in _ROOT if name != "secret_key"}
         shown["username_template"] = root.username_template or TEMPLATE
         return Response(data={key: list(value) if isinstance(value, tuple) else value for key, value in shown.items()})
@@ -157,13 +177,16 @@ class AwsEngine:
                 root = msgspec.structs.replace(root, secret_key="")
             root = msgspec.structs.replace(root, changing=0, retired="")
         if bool(root.access_key) != bool(root.secret_key):
-            raise InvalidArgument("access_key and secret_key belong together: send both", field="secret_key")
+            raise InvalidArgument("send both access_key and secret_key, or neither", field="secret_key")
         for name in ("iam_endpoint", "sts_endpoint", "sts_fallback_endpoints"):
             urls = getattr(root, name)
             for url in urls if isinstance(urls, tuple) else (urls,):
                 _ = url and check_url(url, name)
         if len(root.sts_fallback_endpoints) != len(root.sts_fallback_regions):
-            raise InvalidArgument("each fallback endpoint needs its region", field="sts_fallback_regions")
+            raise InvalidArgument(
+                "sts_fallback_regions must have one region for each of sts_fallback_endpoints",
+                field="sts_fallback_regions",
+            )
         if root.username_template:
             for kind in (USER, SESSION):
                 usernames.check(root.username_template, _facts_of("role", kind))
@@ -174,13 +197,13 @@ class AwsEngine:
         """As Vault shows it."""
         lease = await find(view, f"{CONFIG}/{LEASE}", Lease)
         if lease is None:
-            raise NotFound("there is no configuration of leases")
+            raise NotFound("no lease configuration exists")
         return Response(data={"lease": go_duration(lease.lease), "lease_max": go_duration(lease.lease_max)})
 
     async def write_lease(self, ctx: HandlerContext, view: StorageView) -> Response:
         """For all roles."""
         if ctx.data["lease"] > ctx.data["lease_max"]:
-            raise InvalidArgument("lease is longer than lease_max", field="lease")
+            raise InvalidArgument("lease must not be longer than lease_max", field="lease")
         save(view, f"{CONFIG}/{LEASE}", Lease(**ctx.data))
         return Response()
 
@@ -222,12 +245,12 @@ class AwsEngine:
         longest = min(role.max_sts_ttl or _TOKEN_S_MAX[kind], _TOKEN_S_MAX[kind])
         ttl_s = min(ctx.data["ttl"] or role.default_sts_ttl or _TOKEN_S, longest)
         if ttl_s < _TOKEN_S_MIN:
-            raise InvalidArgument("a token of AWS lives 15 minutes at least", field="ttl")
+            raise InvalidArgument("the ttl of STS credentials must be at least 15 minutes", field="ttl")
         arn = ctx.data["role_arn"] or (role.role_arns[0] if len(role.role_arns) == 1 else "")
         if kind == ASSUMED and arn not in role.role_arns:
             raise InvalidArgument("role_arn must be one of the role's role_arns: name one", field="role_arn")
         if role.mfa_serial_number and not ctx.data["mfa_code"]:
-            raise InvalidArgument("mfa_code is missing: send what the MFA device shows", field="mfa_code")
+            raise InvalidArgument("mfa_code is missing: send the current code of the MFA device", field="mfa_code")
         session = ctx.data["role_session_name"] or session
         asked = Token(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
 

@@ -25,29 +25,31 @@ from holdfast.proto.errors import InvalidArgument
 
 _ROLE: Mapping[str, Field] = {
     "credential_type": Texts(
-        "What is given: iam_user, assumed_role, federation_token or session_token.",
+        "The type of credentials: iam_user, assumed_role, federation_token or session_token.",
         choices=(USER, ASSUMED, FEDERATED, SESSION),
         default=None,
     ),
-    "policy_document": JsonText("What keys may do: a policy of IAM, in JSON.", bytes_max=10_240, default=None),
-    "policy_arns": Texts("The same by ARNs of policies.", default=None),
-    "role_arns": Texts("The roles that may be assumed.", default=None),
-    "iam_groups": Texts("The groups that users join, or whose policies tokens have.", default=None),
-    "iam_tags": Metadata("Tags for users.", default=None, count_max=50, key_bytes_max=128, value_bytes_max=256),
-    "session_tags": Metadata("Tags for sessions.", default=None, count_max=50, key_bytes_max=128, value_bytes_max=256),
-    "default_sts_ttl": Duration("How long tokens live when nobody says otherwise; an hour."),
-    "max_sts_ttl": Duration("How long they live at most."),
+    "policy_document": JsonText("An IAM policy for the credentials, in JSON.", bytes_max=10_240, default=None),
+    "policy_arns": Texts("The ARNs of managed IAM policies for the credentials.", default=None),
+    "role_arns": Texts("The ARNs of the IAM roles that may be assumed.", default=None),
+    "iam_groups": Texts("The IAM groups that users join, or whose policies apply to STS credentials.", default=None),
+    "iam_tags": Metadata("Tags for IAM users.", default=None, count_max=50, key_bytes_max=128, value_bytes_max=256),
+    "session_tags": Metadata(
+        "Tags for STS sessions.", default=None, count_max=50, key_bytes_max=128, value_bytes_max=256
+    ),
+    "default_sts_ttl": Duration("The default TTL of STS credentials. Defaults to one hour."),
+    "max_sts_ttl": Duration("The maximum TTL of STS credentials."),
     "user_path": Text(
-        "The path of users.",
+        "The IAM path of new users.",
         default=None,
         pattern=r"/([\x21-\x7e]{0,510}/)?",
         rule="a path that begins and ends with /",
     ),
-    "permissions_boundary_arn": Text("The policy that bounds what users may do.", default=None),
+    "permissions_boundary_arn": Text("The ARN of the permissions boundary for IAM users.", default=None),
     "external_id": Text("The external id for assuming a role.", default=None),
-    "mfa_serial_number": Text("The MFA device that session_token needs.", default=None),
-    "policy": JsonText("An older form.", deprecated="policy_document", bytes_max=10_240, default=None),
-    "arn": Text("An older form.", deprecated="policy_arns or role_arns", default=None),
+    "mfa_serial_number": Text("The serial number or ARN of the MFA device for session_token.", default=None),
+    "policy": JsonText("A legacy parameter.", deprecated="policy_document", bytes_max=10_240, default=None),
+    "arn": Text("A legacy parameter.", deprecated="policy_arns or role_arns", default=None),
 }
 _ONLY: Mapping[str, tuple[str, ...]] = {
     "role_arns": (ASSUMED,),
@@ -71,8 +73,8 @@ class Roles(Folder[Role]):
 
     def paths(self) -> Sequence[PathSpec]:
         """Their part of the engine's."""
-        write = OperationSpec(self.write, "Write it, or change what is sent.", _ROLE)
-        return self.record_paths(write, "What keys are like.")
+        write = OperationSpec(self.write, "Create or update the role. Omitted parameters keep their values.", _ROLE)
+        return self.record_paths(write, "A role: the type and permissions of the credentials.")
 
     def shown(self, name: str, record: Role) -> dict[str, Any]:
         """As Vault has it."""
@@ -97,19 +99,23 @@ class Roles(Folder[Role]):
             raise InvalidArgument("credential_type is missing", field="credential_type")
         for name, kinds in _ONLY.items():
             if name in sent and not set(kinds) & set(types):
-                raise InvalidArgument(f"{name} is for {' and '.join(kinds)}", field=name)
+                raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)
         role = Role(credential_types=types, **sent)
         if role.max_sts_ttl and role.default_sts_ttl > role.max_sts_ttl:
-            raise InvalidArgument("default_sts_ttl is longer than max_sts_ttl", field="default_sts_ttl")
+            raise InvalidArgument("default_sts_ttl must not be longer than max_sts_ttl", field="default_sts_ttl")
         self.save(ctx, view, role)
-        older_used = ("policy and arn are older members: take policy_document, policy_arns and role_arns",)
+        older_used = ("policy and arn are deprecated: use policy_document, policy_arns and role_arns",)
         return Response(warnings=older_used if older else ())
 
 
 def _from_older(sent: Mapping[str, Any], policy: str = "", arn: str = "") -> dict[str, Any]:
     """The members that mean the same as `policy` and `arn`."""
     if not sent.keys().isdisjoint({"credential_type", "policy_document", "policy_arns", "role_arns"}):
-        raise InvalidArgument("policy and arn are older members: send none of them beside others", field="policy")
+        raise InvalidArgument(
+            "the deprecated policy and arn cannot be combined with credential_type, policy_document, policy_arns"
+            " or role_arns",
+            field="policy",
+        )
     if ":role/" in arn:
         return {**sent, "credential_type": (ASSUMED,), "role_arns": (arn,)}
     if arn:

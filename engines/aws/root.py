@@ -38,9 +38,11 @@ class RootKey:
         """Have another key made."""
         root, now = await find(view, _PATH, Root), ctx.now.timestamp()
         if root is None or not root.access_key:
-            raise FailedPrecondition("the engine has no key of its own: write access_key and secret_key to config/root")
+            raise FailedPrecondition(
+                "the engine has no access key to rotate: write access_key and secret_key to config/root"
+            )
         if root.changing or root.retired:
-            raise FailedPrecondition("this key is being changed: try again in two minutes")
+            raise FailedPrecondition("a rotation of this key is in progress: retry in two minutes")
         due = due_at(now + LATE_S, CONFIG, ROOT)
         save(view, _PATH, msgspec.structs.replace(root, changing=now))
         view.put(due, b"")
@@ -53,7 +55,7 @@ class RootKey:
         async def ended(view: StorageView, **changes: Any) -> None:
             stored = await find(view, _PATH, Root)
             if stored is None or stored.changing != now:
-                raise FailedPrecondition("the configuration was written meanwhile, and counts")
+                raise FailedPrecondition("the configuration was changed during the rotation, and that change was kept")
             save(view, _PATH, msgspec.structs.replace(stored, changing=0, **changes))
             view.delete(due)
 

@@ -33,8 +33,8 @@ from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, Root, StaticRole
 from holdfast.proto.errors import FailedPrecondition
 
 _MEMBERS: Mapping[str, Field] = {
-    "username": Text("The user of IAM. It has to be there, and stays the same.", default=None),
-    "rotation_period": Duration("After how long the key is changed: a minute or more."),
+    "username": Text("The name of an existing IAM user. Cannot be changed later.", default=None),
+    "rotation_period": Duration("The interval between key rotations: at least a minute."),
 }
 
 
@@ -52,15 +52,15 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         """Their part of the engine's."""
         return (
             *self.record_paths(
-                OperationSpec(self.write, "Make it, or change its period.", _MEMBERS),
-                "A user whose key is changed by time.",
+                OperationSpec(self.write, "Create the static role, or update its rotation period.", _MEMBERS),
+                "A static role: an existing IAM user whose access key is rotated periodically.",
                 several="Static roles.",
-                deletion="Delete it, and the key. The user stays.",
+                deletion="Delete the static role and its access key, but not the IAM user.",
             ),
             PathSpec(
                 "static-creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Read it.")},
-                "The key of such a user.",
+                {Operation.READ: OperationSpec(self.creds, "Read the current access key.")},
+                "The credentials of a static role.",
                 captures=self.captures,
             ),
         )
@@ -73,7 +73,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         """The key."""
         role = await self.existing(ctx, view)
         if not role.password:
-            raise FailedPrecondition("the key was not made yet: see static-roles/<name>")
+            raise FailedPrecondition("the access key has not been created yet: check static-roles/<name>")
         return Response(data=self._given(role, ctx.now.timestamp()))
 
     def _given(self, role: StaticRole, now: float) -> dict[str, Any]:  # noqa: ARG002
@@ -93,7 +93,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         if role is None:
             return Response()
         if role.next_password and not role.tries:
-            raise FailedPrecondition("this key is being changed: try again in a minute")
+            raise FailedPrecondition("a rotation of this key is in progress: retry in a minute")
         root = await self._system(view, role)
 
         async def do(context: ActContext) -> None:
@@ -108,7 +108,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         async def record(view: StorageView) -> None:
             stored = await find(view, f"{STATIC}/{name}", StaticRole)
             if stored and (stored.password, stored.next_password) != (role.password, role.next_password):
-                raise FailedPrecondition("the key was changed meanwhile: try again")
+                raise FailedPrecondition("the key was rotated concurrently: retry")
             if stored is not None:
                 self._forget(view, name, stored)
 

@@ -67,7 +67,7 @@ def plain(text: str) -> bool:
 def filled(texts: Sequence[str], values: Mapping[str, str]) -> list[str]:
     """Texts with values in the place of {{their names}}. Raises InvalidArgument for a value that would need quoting."""
     if not all(map(plain, values.values())):
-        raise InvalidArgument(f"a name or password for a statement holds one of {' '.join(QUOTED)}: choose another")
+        raise InvalidArgument(f"a name or password for a statement contains one of {' '.join(QUOTED)}: choose another")
     found = []
     for text in texts:
         for name, value in values.items():

@@ -42,12 +42,13 @@ class Connections:
             return self._drivers[plugin_name]
         if plugin_name not in DRIVERS:
             known = ", ".join(sorted(DRIVERS))
-            raise InvalidArgument(f"there is no such plugin_name: it is one of {known}", field="plugin_name")
+            raise InvalidArgument(f"plugin_name must be one of {known}", field="plugin_name")
         try:
             module = await asyncio.to_thread(import_module, f"{__package__}.{DRIVERS[plugin_name]}")
         except ImportError as error:
             raise FailedPrecondition(
-                f"this node lacks {error.name}: pip install 'holdfast-secrets[databases]' on every node"
+                f"{error.name} is not installed on this node: run pip install 'holdfast-secrets[databases]' on"
+                " every node"
             ) from None
         driver: Driver = module.DRIVER
         self._drivers[plugin_name] = driver
@@ -79,7 +80,7 @@ class Connections:
                 await turn.acquire()
         except TimeoutError:
             raise NothingDone(
-                Overloaded("as many connections as may be wait for this database: see that it works")
+                Overloaded("too many connections are waiting for this database: check that it is healthy")
             ) from None
         try:
             yield

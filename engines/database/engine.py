@@ -61,33 +61,39 @@ _LONGER_S = 5
 """How much longer than its lease a user may log in: so that clocks that differ end nobody early."""
 
 _CONFIG: Mapping[str, Field] = {
-    "plugin_name": Text("The kind of database, such as postgresql-database-plugin.", default=None),
+    "plugin_name": Text("The database plugin, such as postgresql-database-plugin.", default=None),
     "connection_url": Text(
-        "Where it is, with {{username}} and {{password}} where these belong.", bytes_max=4096, default=None
+        "The connection URL, with the placeholders {{username}} and {{password}}.", bytes_max=4096, default=None
     ),
-    "username": Text("Whom the engine logs in as.", default=None),
-    "password": Text("Their password. It is never shown.", secret=True, default=None),
-    "allowed_roles": Texts("The roles that may use it; * stands for any text.", default=None),
-    "verify_connection": Boolean("Whether it is tried before it is stored.", default=None),
-    "root_rotation_statements": Statements("What changes the password of this user."),
-    "username_template": Text("What the names of users are made of.", bytes_max=2048, default=None),
-    "password_policy": Text("The password policy for all passwords of it.", default=None),
-    "max_open_connections": Integer("How many connections are open at once; 4 for 0.", maximum=64),
-    "max_idle_connections": Integer("Taken for Vault's clients: connections that are not in use are closed soon."),
-    "max_connection_lifetime": Text("Taken for them, too.", default=None),
+    "username": Text("The database user that the engine connects as.", default=None),
+    "password": Text("The password of that user. It is never returned.", secret=True, default=None),
+    "allowed_roles": Texts("The roles that may use this connection. * matches any characters.", default=None),
+    "verify_connection": Boolean("Verify the connection before storing it.", default=None),
+    "root_rotation_statements": Statements("The SQL statements that change the password of the engine's own user."),
+    "username_template": Text("The template for the names of dynamic users.", bytes_max=2048, default=None),
+    "password_policy": Text("The password policy for all passwords generated for this connection.", default=None),
+    "max_open_connections": Integer("The maximum number of open connections. 0 selects the default of 4.", maximum=64),
+    "max_idle_connections": Integer("Accepted for compatibility with Vault: idle connections are closed soon."),
+    "max_connection_lifetime": Text("Accepted for compatibility with Vault, and ignored.", default=None),
     "password_authentication": Text(
-        "What PostgreSQL is given: the password, which it hashes itself.", choices=("password",), default=None
+        "How passwords are sent to PostgreSQL. Only password is supported: the server hashes it.",
+        choices=("password",),
+        default=None,
     ),
 }
 _ROLE: Mapping[str, Field] = {
-    "db_name": Text("The connection: its name in config/.", default=None),
-    "creation_statements": Statements("What makes a user of {{name}}, {{password}} and {{expiration}}."),
-    "revocation_statements": Statements("What drops {{name}}; the engine knows how."),
-    "rollback_statements": Statements("What cleans up when making {{name}} fails halfway."),
-    "renew_statements": Statements("What lets {{name}} live until {{expiration}}."),
-    "default_ttl": Duration("How long a user lives."),
-    "max_ttl": Duration("How long they may be renewed."),
-    "credential_type": Text("What a user logs in with.", choices=("password",), default=None),
+    "db_name": Text("The name of the connection under config/.", default=None),
+    "creation_statements": Statements(
+        "The SQL statements that create a user from {{name}}, {{password}} and {{expiration}}."
+    ),
+    "revocation_statements": Statements(
+        "The SQL statements that drop the user {{name}}. If omitted, built-in statements are used."
+    ),
+    "rollback_statements": Statements("The SQL statements that clean up if the creation of {{name}} fails partway."),
+    "renew_statements": Statements("The SQL statements that extend the validity of {{name}} until {{expiration}}."),
+    "default_ttl": Duration("The default TTL of a user's lease."),
+    "max_ttl": Duration("The maximum TTL of a user's lease, including renewals."),
+    "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
 }
 
 
@@ -120,7 +126,7 @@ class DatabaseEngine:
     """Stateless: everything is in the view. connections: to the databases."""
 
     type = "database"
-    help = "Users of databases that end with their lease, with the meanings of Vault's engine."
+    help = "Dynamic database credentials, compatible with Vault's database engine."
     period_s = 10
 
     def __init__(self, connections: Connections | None = None) -> None:
@@ -132,30 +138,39 @@ class DatabaseEngine:
         """See Engine."""
         return (
             *_CONNECTIONS.record_paths(
-                OperationSpec(self.write_config, "Make it, or change what is sent.", _CONFIG),
+                OperationSpec(
+                    self.write_config, "Create or update the connection. Omitted parameters keep their values.", _CONFIG
+                ),
                 "A connection to a database.",
                 several="The connections.",
-                reading="Read it, without its password.",
+                reading="Read the connection, without its password.",
             ),
             PathSpec(
                 "reset/{name}",
-                {Operation.UPDATE: OperationSpec(self.reset, "Connect anew.")},
-                "Tries a connection.",
+                {Operation.UPDATE: OperationSpec(self.reset, "Reconnect to the database.")},
+                "Resets and verifies a connection.",
                 captures=_CONNECTIONS.captures,
             ),
             PathSpec(
                 "rotate-root/{name}",
-                {Operation.UPDATE: OperationSpec(self._root.rotate, "Change it to one that nobody is shown.")},
-                "The password of the user that the engine logs in as.",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self._root.rotate, "Rotate the password. The new password is never returned."
+                    )
+                },
+                "Rotates the password of the user that the engine connects as.",
                 captures=_CONNECTIONS.captures,
             ),
             *_ROLES.record_paths(
-                OperationSpec(self.write_role, "Make it, or change what is sent.", _ROLE), "How users are made."
+                OperationSpec(
+                    self.write_role, "Create or update the role. Omitted parameters keep their values.", _ROLE
+                ),
+                "A role: how dynamic users are created.",
             ),
             PathSpec(
                 "creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Have a user made.", writes=True, in_turn=False)},
-                "Users of a database.",
+                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, in_turn=False)},
+                "Generates dynamic database credentials.",
                 captures=_ROLES.captures,
             ),
             *self._static.paths(),
@@ -183,7 +198,7 @@ class DatabaseEngine:
 
         async def record(view: StorageView) -> None:
             if await find(view, CONFIG, name, Config) != before:
-                raise Conflict("the connection was changed meanwhile: look at it, then try again")
+                raise Conflict("the connection was changed concurrently: read it, then retry")
             save(view, CONFIG, name, after)
 
         return Response(act=Act(do=self._tried(after), record=record))
@@ -206,7 +221,7 @@ class DatabaseEngine:
         before = await find(view, ROLES, name, Role)
         sent = {key: value for key, value in ctx.data.items() if value is not None}
         if not sent.get("db_name", before is not None and "db_name" not in sent):
-            raise InvalidArgument("db_name is missing: it names a connection, see config/", field="db_name")
+            raise InvalidArgument("db_name is missing: send the name of a connection under config/", field="db_name")
         save(view, ROLES, name, Role(**sent) if before is None else msgspec.structs.replace(before, **sent))
         return Response()
 
@@ -251,7 +266,7 @@ class DatabaseEngine:
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Drop a user, if there is one."""
         outcomes = await self.revoke_many([context], view)
-        error = outcomes.get(context.lease_id, Unavailable("the database took too long: see that it answers"))
+        error = outcomes.get(context.lease_id, Unavailable("the database timed out: check that it is responding"))
         if error is not None:
             raise error
 
@@ -268,7 +283,9 @@ class DatabaseEngine:
             own = role.revocation_statements if role is not None else private["revocation_statements"]
             config = await find(view, CONFIG, private["db_name"], Config)
             if config is None:
-                outcomes[context.lease_id] = FailedPrecondition("the connection of this user is gone: make it anew")
+                outcomes[context.lease_id] = FailedPrecondition(
+                    "this user's connection no longer exists: create it again"
+                )
             else:
                 texts = filled(own, {"name": name, "username": name})
                 databases.setdefault(private["db_name"], (config, {}))[1][name] = texts

@@ -132,13 +132,18 @@ def _parameters(target: Target) -> dict[str, Any]:
     found = _URL.fullmatch(target.url)
     if found is None:
         raise InvalidArgument(
-            "connection_url is none of MySQL's: write {{username}}:{{password}}@tcp(host:3306)/", field="connection_url"
+            "connection_url is not a valid MySQL DSN: use {{username}}:{{password}}@tcp(host:3306)/",
+            field="connection_url",
         )
     host, _, port = found["address"].rpartition(":") if ":" in found["address"] else (found["address"], "", "3306")
     more = {name: values[-1] for name, values in parse_qs(found["more"] or "").items()}
     tls = more.pop("tls", "")
     if more or tls not in ("", "false", "true", "skip-verify", "preferred") or not port.isdecimal():
-        raise InvalidArgument("connection_url may say tls=true, skip-verify or false, no more", field="connection_url")
+        raise InvalidArgument(
+            "connection_url supports only the option tls, with true, skip-verify, preferred or false, and a"
+            " numeric port",
+            field="connection_url",
+        )
     return {
         "host": host.strip("[]"),
         "port": int(port),
@@ -163,9 +168,11 @@ def _tls(*, verified: bool) -> ssl.SSLContext:
 
 def _unreached(error: Any, *, refused: bool) -> HoldfastError:
     if refused:
-        return FailedPrecondition("the database refuses this username or password")
+        return FailedPrecondition("the database rejected the username or password")
     name = describe_failure(error)
-    return Unavailable(f"the database cannot be reached ({name}): see the address in connection_url, and that it runs")
+    return Unavailable(
+        f"the database cannot be reached ({name}): check the address in connection_url and that the server is running"
+    )
 
 
 def _number(error: Any) -> int:
@@ -176,5 +183,5 @@ def _refusal(error: Any) -> HoldfastError:
     """Of a statement. The number says what it is; the text may quote the statement."""
     number = _number(error)
     if number in (0, 1205, 2006, 2013):
-        return Unavailable(f"the database gave up (error {number}): see its log, then try again")
-    return FailedPrecondition(f"the database refuses a statement (error {number}): see the role's statements")
+        return Unavailable(f"the database aborted the operation (error {number}): check its log, then retry")
+    return FailedPrecondition(f"the database rejected a statement (error {number}): check the role's statements")

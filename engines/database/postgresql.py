@@ -226,7 +226,8 @@ def _parameters(target: Target, password: str) -> dict[str, Any]:
         found = conninfo.conninfo_to_dict(url)
     except errors.Error:  # which quotes it
         raise InvalidArgument(
-            "connection_url is none of PostgreSQL's: write postgresql://{{username}}:{{password}}@host:5432/database",
+            "connection_url is not a valid PostgreSQL URL: use"
+            " postgresql://{{username}}:{{password}}@host:5432/database",
             field="connection_url",
         ) from None
     for name, value in found.items():
@@ -236,7 +237,10 @@ def _parameters(target: Target, password: str) -> dict[str, Any]:
     if not (found.get("host") or found.get("hostaddr")):
         raise InvalidArgument("connection_url names no host", field="connection_url")
     if used := [name for name in _REFUSED if name in found]:
-        raise InvalidArgument(f"connection_url cannot have {used[0]}: write what it says", field="connection_url")
+        raise InvalidArgument(
+            f"connection_url must not contain {used[0]}: write the values themselves into the URL",
+            field="connection_url",
+        )
     return {"application_name": "holdfast", **found, "gssencmode": "disable"}
 
 
@@ -256,23 +260,26 @@ _TLS_REASONS = (
 def _unreached(error: Any) -> HoldfastError:
     text = str(error)
     if isinstance(error, errors.ConnectionTimeout):
-        return Unavailable("the database does not answer: see the host and port of connection_url, and its firewall")
+        return Unavailable("the database does not respond: check the host and port in connection_url, and the firewall")
     reason = next((f" ({reason})" for reason in _TLS_REASONS if reason in text), "")
     if reason or "SSL" in text:
         return FailedPrecondition(
-            f"the database and this node do not agree on TLS{reason}: see sslmode in connection_url"
+            f"the TLS handshake with the database failed{reason}: check sslmode in connection_url"
         )
     if "FATAL" in text and ("password" in text or "authentication" in text):
-        return FailedPrecondition("the database refuses this username or password")
+        return FailedPrecondition("the database rejected the username or password")
     if "FATAL" in text:
-        return FailedPrecondition("the database refuses the connection: see its log and connection_url")
-    return Unavailable("the database cannot be reached: see the host and port of connection_url, and that it runs")
+        return FailedPrecondition("the database rejected the connection: check its log and connection_url")
+    return Unavailable(
+        "the database cannot be reached: check the host and port in connection_url and that the server is running"
+    )
 
 
 def _refusal(error: Any) -> HoldfastError:
     """Of a statement. The name of the error says what it is; its text may quote the statement."""
     if error.sqlstate is None or error.sqlstate[:2] in ("08", "53", "57"):
-        return Unavailable(f"the database gave up ({type(error).__name__}): see its log, then try again")
+        return Unavailable(f"the database aborted the operation ({type(error).__name__}): check its log, then retry")
     return FailedPrecondition(
-        f"the database refuses a statement ({type(error).__name__}, SQLSTATE {error.sqlstate}): see what is configured"
+        f"the database rejected a statement ({type(error).__name__}, SQLSTATE {error.sqlstate}): check the"
+        " configured statements"
     )

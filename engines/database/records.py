@@ -94,11 +94,11 @@ class Statements(Field):
         """See Field: a tuple of str."""
         texts = [value] if isinstance(value, str) else value
         if not isinstance(texts, list | tuple) or not all(isinstance(text, str) for text in texts):
-            raise InvalidArgument(f"{name} must be a text of SQL, or a list of such", field=name)
+            raise InvalidArgument(f"{name} must be an SQL string or a list of SQL strings", field=name)
         if sum(len(text.encode(errors="surrogatepass")) for text in texts) > STATEMENTS_BYTES_MAX:
             raise InvalidArgument(f"{name} is over {STATEMENTS_BYTES_MAX} bytes long", field=name)
         if any("\x00" in text or (not text.isascii() and _torn(text)) for text in texts):
-            raise InvalidArgument(f"{name} holds what is no text", field=name)
+            raise InvalidArgument(f"{name} contains a NUL character or invalid Unicode", field=name)
         return tuple(text for text in texts if text.strip())
 
     def schema(self) -> dict[str, Any]:
@@ -115,7 +115,7 @@ async def connection(view: StorageView, name: str) -> Config:
     """The connection that a request needs. Raises InvalidArgument, which is how Vault's clients know it."""
     found = await find(view, CONFIG, name, Config)
     if found is None:
-        raise InvalidArgument("there is no such connection: make it at config/<name>", field="name")
+        raise InvalidArgument("the connection does not exist: create it at config/<name>", field="name")
     return found
 
 

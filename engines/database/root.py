@@ -25,11 +25,13 @@ class RootPassword:
         config = await connection(view, ctx.fields["name"])
         if not config.username or not config.password or PASSWORD not in config.connection_url:
             raise FailedPrecondition(
-                "write username and password to config/<name>, and {{username}}:{{password}} into its connection_url:"
-                " what stands there as it is cannot be changed"
+                "a password that is written directly in the URL cannot be rotated: write username and"
+                " password to config/<name>, and use {{username}}:{{password}} in its connection_url"
             )
         if not plain(config.username):
-            raise FailedPrecondition(f"the username holds one of {' '.join(QUOTED)}, which SQL would need quoted")
+            raise FailedPrecondition(
+                f"the username contains one of {' '.join(QUOTED)}, which would need quoting in SQL"
+            )
         return self._rotation.begin(ctx, view, ctx.fields["name"], config, await new_password(ctx, config))
 
     async def _set(self, config: Config, password: str, until: Deadline) -> None:

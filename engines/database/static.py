@@ -42,14 +42,21 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 _PERIOD_S_MIN, _WINDOW_S_MIN = 5, 3600
 
 _MEMBERS: Mapping[str, Field] = {
-    "db_name": Text("The connection: its name in config/.", default=None),
-    "username": Text("The user. It has to be there, and stays the same.", default=None),
-    "rotation_period": Duration("After how long the password is changed: 5 seconds or more."),
-    "rotation_schedule": Text('When it is changed: cron in UTC, such as "0 3 * * SAT".', default=None),
-    "rotation_window": Duration("How long after that a change may still begin; an hour or more."),
-    "rotation_statements": Statements("What changes the password of {{name}} to {{password}}; the engine knows how."),
-    "credential_type": Text("What the user logs in with.", choices=("password",), default=None),
-    "skip_import_rotation": Boolean("Whether the password stays as it is until it is due.", default=None),
+    "db_name": Text("The name of the connection under config/.", default=None),
+    "username": Text("The name of an existing database user. Cannot be changed later.", default=None),
+    "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),
+    "rotation_schedule": Text(
+        'The rotation schedule, as a cron expression in UTC, such as "0 3 * * SAT".', default=None
+    ),
+    "rotation_window": Duration("How long after the scheduled time a rotation may still start: at least an hour."),
+    "rotation_statements": Statements(
+        "The SQL statements that set the password of {{name}} to {{password}}. If omitted, built-in statements"
+        " are used."
+    ),
+    "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
+    "skip_import_rotation": Boolean(
+        "Do not rotate the password when the role is created, but only when it is first due.", default=None
+    ),
 }
 
 
@@ -64,21 +71,23 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         """Their part of the engine's."""
         return (
             *self.record_paths(
-                OperationSpec(self.write, "Make it, or change what is sent.", _MEMBERS),
-                "A user whose password is changed by time.",
+                OperationSpec(
+                    self.write, "Create or update the static role. Omitted parameters keep their values.", _MEMBERS
+                ),
+                "A static role: an existing user whose password is rotated periodically.",
                 several="Static roles.",
-                deletion="Delete it. The user stays.",
+                deletion="Delete the static role, but not the database user.",
             ),
             PathSpec(
                 "static-creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Read it.")},
-                "The password of such a user.",
+                {Operation.READ: OperationSpec(self.creds, "Read the current credentials.")},
+                "The credentials of a static role.",
                 captures=self.captures,
             ),
             PathSpec(
                 "rotate-role/{name}",
-                {Operation.UPDATE: OperationSpec(self.rotate, "Change it now.")},
-                "Changes such a password.",
+                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the password now.")},
+                "Rotates the password of a static role.",
                 captures=self.captures,
             ),
         )
@@ -124,7 +133,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         config = await connection(view, after.db_name)
         check_allowed(config, ctx.fields["name"])
         if after.username == config.username:
-            raise InvalidArgument("the engine itself logs in as this user: see rotate-root/<name>", field="username")
+            raise InvalidArgument(
+                "the engine itself connects as this user: use rotate-root/<name> instead", field="username"
+            )
         return after.skip_import_rotation
 
     def _account(self, role: StaticRole) -> str:
@@ -133,7 +144,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     async def _system(self, view: StorageView, role: StaticRole) -> Config:
         config = await find(view, CONFIG, role.db_name, Config)
         if config is None:
-            raise FailedPrecondition("its connection is gone")
+            raise FailedPrecondition("the role's connection no longer exists")
         return config
 
     async def _new(self, context: HandlerContext | PeriodicContext, system: Config) -> str:
@@ -159,7 +170,7 @@ def _made(sent: Mapping[str, Any]) -> StaticRole:
         if not sent.get(needed):
             raise InvalidArgument(f"{needed} is missing", field=needed)
     if not plain(sent["username"]):
-        raise InvalidArgument(f"username holds one of {' '.join(QUOTED)}, and must not", field="username")
+        raise InvalidArgument(f"username must not contain any of {' '.join(QUOTED)}", field="username")
     if not sent.get("rotation_period") and not sent.get("rotation_schedule"):
         raise InvalidArgument("send rotation_period or rotation_schedule", field="rotation_period")
     return _changed(StaticRole(username=sent["username"], db_name=sent["db_name"]), sent)
@@ -168,7 +179,7 @@ def _made(sent: Mapping[str, Any]) -> StaticRole:
 def _changed(role: StaticRole, sent: Mapping[str, Any]) -> StaticRole:
     """The role with what was sent. Raises InvalidArgument."""
     if sent.get("username", role.username) != role.username:
-        raise InvalidArgument("the username of a static role stays the same: make another role", field="username")
+        raise InvalidArgument("the username of a static role cannot be changed: create another role", field="username")
     if sent.get("rotation_period") and sent.get("rotation_schedule"):
         raise InvalidArgument("send rotation_period or rotation_schedule, not both", field="rotation_period")
     if "rotation_period" in sent and sent["rotation_period"] < _PERIOD_S_MIN:
@@ -181,7 +192,7 @@ def _changed(role: StaticRole, sent: Mapping[str, Any]) -> StaticRole:
     elif sent.get("rotation_period"):
         sent = {**sent, "rotation_schedule": "", "rotation_window": 0}
     if sent.get("rotation_window") and not sent.get("rotation_schedule", role.rotation_schedule):
-        raise InvalidArgument("rotation_window is for a rotation_schedule", field="rotation_window")
+        raise InvalidArgument("rotation_window requires rotation_schedule", field="rotation_window")
     return msgspec.structs.replace(role, **sent)
 
 

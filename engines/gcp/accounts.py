@@ -38,15 +38,18 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 _TOKEN_KEY_LIVES = timedelta(days=3650)
 
 _COMMON: Mapping[str, Field] = {
-    "secret_type": Text("What is given: access_token or service_account_key.", choices=(TOKEN, KEY), default=None),
-    "bindings": bindings.BindingsText("What the account may do: roles by resource.", default=None),
-    "token_scopes": Texts("The scopes of tokens; cloud-platform.", default=None),
+    "secret_type": Text("The type of secret: access_token or service_account_key.", choices=(TOKEN, KEY), default=None),
+    "bindings": bindings.BindingsText("The IAM roles of the service account, by resource.", default=None),
+    "token_scopes": Texts("The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None),
 }
 _MEMBERS: Mapping[str, Mapping[str, Field]] = {
-    ROLESETS: {"project": Text("The project that the account is made in.", default=None), **_COMMON},
-    STATIC: {"service_account_email": Text("The account.", default=None), **_COMMON},
+    ROLESETS: {"project": Text("The project in which the service account is created.", default=None), **_COMMON},
+    STATIC: {"service_account_email": Text("The email address of the service account.", default=None), **_COMMON},
 }
-_HELP = {ROLESETS: "A service account that is made.", STATIC: "A service account that was there before."}
+_HELP = {
+    ROLESETS: "A roleset: a service account that the engine creates.",
+    STATIC: "A static account: an existing service account.",
+}
 
 
 class Accounts(Folder[Account]):
@@ -55,7 +58,7 @@ class Accounts(Folder[Account]):
     def __init__(
         self, folder: str, google: Google, threads: Threads, secrets: Secrets, new_key: Callable[[], str]
     ) -> None:
-        super().__init__(folder, Account, "account", "Its name.")
+        super().__init__(folder, Account, "account", "The name of the roleset or static account.")
         self._google = google
         self._threads = threads
         self._secrets = secrets
@@ -65,20 +68,28 @@ class Accounts(Folder[Account]):
         """Their part of the engine's."""
         folder = self.path
         rotations = {
-            "rotate-key": (OperationSpec(self.rotate_key, "Change it."), "The key that its tokens are asked for with.")
+            "rotate-key": (
+                OperationSpec(self.rotate_key, "Rotate the key."),
+                "Rotates the key that is used to generate access tokens.",
+            )
         }
         older = []
         if folder == ROLESETS:
-            rotations["rotate"] = (OperationSpec(self.rotate, "Make it anew."), "The account, by another name.")
+            rotations["rotate"] = (
+                OperationSpec(self.rotate, "Replace the service account."),
+                "Replaces the roleset's service account with a new one.",
+            )
             older = [self._token("token/{name}"), self._key("key/{name}")]
         return (
             *self.record_paths(
-                OperationSpec(self.write, "Make it, or change what is sent.", _MEMBERS[folder]),
+                OperationSpec(
+                    self.write, "Create or update the entry. Omitted parameters keep their values.", _MEMBERS[folder]
+                ),
                 _HELP[folder],
-                several="Their names.",
-                deletion="Delete it, and what was made for it.",
+                several="The names of the entries.",
+                deletion="Delete the entry and the resources that were created for it.",
             ),
-            self.list_path(f"{folder}s", "Their names."),
+            self.list_path(f"{folder}s", "The names of the entries."),
             *(
                 PathSpec(f"{folder}/{{name}}/{path}", {Operation.UPDATE: operation}, what, captures=self.captures)
                 for path, (operation, what) in rotations.items()
@@ -89,14 +100,19 @@ class Accounts(Folder[Account]):
         )
 
     def _token(self, path: str) -> PathSpec:
-        ask = OperationSpec(self.token, "Have one made.", writes=True, in_turn=False)
+        ask = OperationSpec(self.token, "Generate a credential.", writes=True, in_turn=False)
         return PathSpec(
-            path, {Operation.READ: ask, Operation.UPDATE: ask}, "Its access tokens.", captures=self.captures
+            path, {Operation.READ: ask, Operation.UPDATE: ask}, "Generates access tokens.", captures=self.captures
         )
 
     def _key(self, path: str) -> PathSpec:
-        ask = OperationSpec(self.key, "Have one made.", KEY_MEMBERS, writes=True, in_turn=False)
-        return PathSpec(path, {Operation.READ: ask, Operation.UPDATE: ask}, "Its keys.", captures=self.captures)
+        ask = OperationSpec(self.key, "Generate a credential.", KEY_MEMBERS, writes=True, in_turn=False)
+        return PathSpec(
+            path,
+            {Operation.READ: ask, Operation.UPDATE: ask},
+            "Generates service account keys.",
+            captures=self.captures,
+        )
 
     def shown(self, name: str, record: Account) -> dict[str, Any]:  # noqa: ARG002
         """Without its key, as Vault has it."""
@@ -130,12 +146,14 @@ class Accounts(Folder[Account]):
             if not (sent.get("project") or email):
                 raise InvalidArgument(f"{needed} is missing", field=needed)
             if self.path == ROLESETS and not sent.get("bindings"):
-                raise InvalidArgument("bindings is missing: the account could do nothing", field="bindings")
+                raise InvalidArgument(
+                    "bindings is missing: the service account would have no permissions", field="bindings"
+                )
             after = Account(email=email, **{"token_scopes": EVERYTHING, **sent})
             return await self._made(ctx, view, None, after)
         for name, value in (("email", email), *((name, sent.get(name)) for name in ("project", "secret_type"))):
             if value and value != getattr(before, name):
-                raise InvalidArgument(f"{name} stays the same: make another account", field=name)
+                raise InvalidArgument(f"{name} cannot be changed: create another account", field=name)
         after = msgspec.structs.replace(before, **sent)
         if after.bindings == before.bindings:
             self.save(ctx, view, after)
@@ -151,7 +169,7 @@ class Accounts(Folder[Account]):
         """Change the key that tokens are asked for with."""
         account = await self.load(ctx, view)
         if account.secret_type != TOKEN:
-            raise FailedPrecondition("this account gives keys, and has none of its own: see its secret_type")
+            raise FailedPrecondition("this account has no key to rotate: its secret_type is service_account_key")
         return await self._made(ctx, view, account, account, key_only=True)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -196,7 +214,7 @@ class Accounts(Folder[Account]):
 
         async def record(view: StorageView) -> None:
             if await self.find(ctx, view) != before:
-                raise FailedPrecondition("the account was changed meanwhile: look at it, then try again")
+                raise FailedPrecondition("the account was changed concurrently: read it, then retry")
             spare(view, intent, due)
             self.save(ctx, view, msgspec.structs.replace(after, private_key_id=key_id))
             if before is not None:

@@ -72,13 +72,13 @@ def read(text: str) -> Bindings:
         if item.key != "resource" or len(item.labels) != 1 or not isinstance(body, Body):
             refuse(item.at, 'expected resource "..." { roles = [...] }')
         if place(item.labels[0]) is None:
-            refuse(item.at, "this kind of resource is not known here: see the documents")
+            refuse(item.at, "this type of resource is not supported: see the documentation of the GCP engine")
         lists = [member.value.value for member in body.items if member.key == "roles"]
         roles = [role.value for one in lists for role in one] if all(isinstance(one, list) for one in lists) else []
         if not roles or not all(isinstance(role, str) and "roles/" in role for role in roles):
-            refuse(item.at, 'a resource has roles, such as ["roles/viewer"]')
+            refuse(item.at, 'a resource must have roles, such as ["roles/viewer"]')
         if any("*" in name for name in (item.labels[0], *roles)):
-            refuse(item.at, "a * stands for nothing here: name each resource and each role")
+            refuse(item.at, "* is not a wildcard here: name each resource and each role")
         found.setdefault(item.labels[0], []).extend(roles)
     return found
 
@@ -115,7 +115,7 @@ class BindingsText(Text):
         except Misplaced as misplaced:
             raise InvalidArgument(f"{name}: {misplaced.located(text).message}", field=name) from None
         except (InvalidArgument, TypeError):
-            raise InvalidArgument(f"{name} cannot be read", field=name) from None
+            raise InvalidArgument(f"{name} cannot be parsed", field=name) from None
         return text
 
 

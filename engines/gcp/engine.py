@@ -53,29 +53,30 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 _ROOT_KEY_LIVES = timedelta(days=3650)
 
 _CONFIG: Mapping[str, Field] = {
-    "credentials": JsonText(
-        "The key of the engine's service account: the file that Google gives.", secret=True, default=None
-    ),
-    "ttl": Duration("How long keys live."),
-    "max_ttl": Duration("How long they may be renewed."),
+    "credentials": JsonText("The JSON key file of the engine's service account.", secret=True, default=None),
+    "ttl": Duration("The default TTL of service account keys."),
+    "max_ttl": Duration("The maximum TTL of service account keys, including renewals."),
     "endpoint": Text(
-        "Where Google's APIs are, if not in public: such as https://{service}-mine.p.googleapis.com.", default=None
+        "A private endpoint for Google's APIs, such as https://{service}-mine.p.googleapis.com.", default=None
     ),
 }
 _IMPERSONATED: Mapping[str, Field] = {
-    "service_account_email": Text("The account. The engine's own must be allowed to make tokens of it.", default=None),
-    "token_scopes": Texts("The scopes of tokens; cloud-platform.", default=None),
-    "ttl": Duration("How long tokens live; an hour.", maximum=12 * 3600),
+    "service_account_email": Text(
+        "The service account to impersonate. The engine's own account must be allowed to create tokens for it.",
+        default=None,
+    ),
+    "token_scopes": Texts("The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None),
+    "ttl": Duration("The TTL of access tokens. Defaults to one hour.", maximum=12 * 3600),
 }
 
-_SPOKEN_FOR = Folder(IMPERSONATED, Impersonated, "account", "Its name.")
+_SPOKEN_FOR = Folder(IMPERSONATED, Impersonated, "account", "The name of the impersonated account.")
 
 
 class GcpEngine:
     """Stateless: everything is in the view. google: Google Cloud. make_key: makes a private key."""
 
     type = "gcp"
-    help = "Keys and tokens of Google Cloud's service accounts, with the meanings of Vault's engine."
+    help = "Dynamic Google Cloud service account keys and access tokens, compatible with Vault's GCP engine."
     period_s = 10
 
     def __init__(self, google: Google | None = None, make_key: Callable[[], str] = new_key) -> None:
@@ -89,33 +90,41 @@ class GcpEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         """See Engine."""
-        token = OperationSpec(self.impersonated_token, "Have one made.", writes=True, in_turn=False)
+        token = OperationSpec(self.impersonated_token, "Generate an access token.", writes=True, in_turn=False)
         return (
             PathSpec(
                 "config",
                 {
-                    Operation.READ: OperationSpec(self.read_config, "Read it, without the key."),
-                    Operation.UPDATE: OperationSpec(self.write_config, "Write it, or change what is sent.", _CONFIG),
+                    Operation.READ: OperationSpec(self.read_config, "Read the configuration, without the key."),
+                    Operation.UPDATE: OperationSpec(
+                        self.write_config,
+                        "Create or update the configuration. Omitted parameters keep their values.",
+                        _CONFIG,
+                    ),
                 },
-                "Whom the engine asks Google as.",
+                "The credentials that the engine uses to call Google Cloud.",
             ),
             PathSpec(
                 "config/rotate-root",
-                {Operation.UPDATE: OperationSpec(self.rotate_root, "Change it to one that nobody is shown.")},
-                "The engine's own key.",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.rotate_root, "Rotate the engine's key. The new key is never returned."
+                    )
+                },
+                "Rotates the engine's own service account key.",
             ),
             *(path for accounts in self._accounts for path in accounts.paths()),
             *_SPOKEN_FOR.record_paths(
-                OperationSpec(self.write_impersonated, "Write it.", _IMPERSONATED),
-                "A service account that the engine may speak for.",
-                several="Their names.",
-                deletion="Forget it.",
+                OperationSpec(self.write_impersonated, "Create or update the impersonated account.", _IMPERSONATED),
+                "A service account that the engine impersonates.",
+                several="The names of the impersonated accounts.",
+                deletion="Delete the entry, but not the service account.",
             ),
-            _SPOKEN_FOR.list_path(f"{IMPERSONATED}s", "Their names."),
+            _SPOKEN_FOR.list_path(f"{IMPERSONATED}s", "The names of the impersonated accounts."),
             PathSpec(
                 f"{IMPERSONATED}/{{name}}/token",
                 {Operation.READ: token, Operation.UPDATE: token},
-                "Its access tokens.",
+                "Generates access tokens for an impersonated account.",
                 captures=_SPOKEN_FOR.captures,
             ),
         )
@@ -126,7 +135,7 @@ class GcpEngine:
         """Without the key."""
         config = await find(view, CONFIG, Config)
         if config is None:
-            raise NotFound("there is no configuration")
+            raise NotFound("the engine is not configured")
         return Response(
             data={
                 "ttl": config.ttl,
@@ -144,11 +153,11 @@ class GcpEngine:
             sent |= {"credentials": read_credentials(text, "credentials"), "previous": None}
             if not await ctx.compute(is_key, sent["credentials"].private_key):
                 raise InvalidArgument(
-                    "credentials holds no RSA key: take the file as Google gives it", field="credentials"
+                    "credentials contains no RSA key: send the unmodified JSON key file", field="credentials"
                 )
         elif before is None:
             raise InvalidArgument(
-                "credentials is missing: nothing of the node's own machine is ever used", field="credentials"
+                "credentials is missing: the node's own credentials are never used", field="credentials"
             )
         after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
         check_url(after.endpoint.replace("{service}", "iam"), "endpoint")
@@ -172,7 +181,7 @@ class GcpEngine:
         async def record(view: StorageView) -> None:
             old, stored = config.credentials, await find(view, CONFIG, Config)
             if stored is None or stored.credentials != old:
-                raise FailedPrecondition("other credentials were written meanwhile, and count")
+                raise FailedPrecondition("the credentials were changed during the rotation, and that change was kept")
             changed = msgspec.structs.replace(old, private_key=private_key, private_key_id=key_id)
             save(view, CONFIG, msgspec.structs.replace(stored, credentials=changed, previous=old, known=now + KNOWN_S))
             spare(view, intent, due)
@@ -195,7 +204,9 @@ class GcpEngine:
         before = await _SPOKEN_FOR.find(ctx, view)
         email = before.service_account_email if before else sent.get("service_account_email")
         if not email or sent.get("service_account_email", email) != email:
-            raise InvalidArgument("service_account_email is needed at first, and stays", field="service_account_email")
+            raise InvalidArgument(
+                "service_account_email is required at creation and cannot be changed", field="service_account_email"
+            )
         if before is None:
             before = Impersonated(service_account_email=email)
         _SPOKEN_FOR.save(ctx, view, msgspec.structs.replace(before, **sent))

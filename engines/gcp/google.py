@@ -58,7 +58,7 @@ class Google:
         server = Server(_NAME, credentials.token_uri)
         found = server.ask("POST", "", sent, until=until, content_type="application/x-www-form-urlencoded").data
         if not isinstance(found, dict) or not isinstance(found.get("access_token"), str):
-            raise Unavailable("Google Cloud answers with no token: see token_uri in the credentials")
+            raise Unavailable("Google Cloud returned no access token: check token_uri in the credentials")
         return found
 
     def token_of(
@@ -113,7 +113,7 @@ class Google:
             method, path = place.write
             if ask(method, path, {"policy": policy} if place.wrapped else policy, taken=(409, 412)).status == 200:
                 return
-        raise NothingDone(Unavailable("others keep changing the policy of a resource: try again"))
+        raise NothingDone(Unavailable("the IAM policy of a resource keeps changing concurrently: retry"))
 
     def add_key(self, asker: Asker, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         """Let an account have a key of ours: its id there."""

@@ -102,5 +102,5 @@ async def load_config(view: StorageView) -> Config:
     """Raises FailedPrecondition."""
     config = await find(view, CONFIG, Config)
     if config is None:
-        raise FailedPrecondition("there are no credentials: write those of a service account to config")
+        raise FailedPrecondition("no credentials are configured: write a service account key to config")
     return config

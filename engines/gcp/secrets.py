@@ -24,8 +24,8 @@ from holdfast.proto.errors import FailedPrecondition
 
 KEY_MEMBERS: Mapping[str, Field] = {
     "key_algorithm": Text("The key's algorithm.", choices=("KEY_ALG_RSA_2048",)),
-    "key_type": Text("The form of the key: a credentials file, or PKCS #12.", choices=(JSON_FILE, PKCS12_FILE)),
-    "ttl": Duration("How long the key lives.", default=0),
+    "key_type": Text("The format of the key: a JSON credentials file or PKCS #12.", choices=(JSON_FILE, PKCS12_FILE)),
+    "ttl": Duration("The TTL of the key.", default=0),
 }
 
 
@@ -40,7 +40,7 @@ class Secrets:
     async def token(self, ctx: HandlerContext, view: StorageView, account: Account) -> Response:
         """A token of an account, by its own key."""
         if account.secret_type != TOKEN:
-            raise FailedPrecondition("this account gives keys, and no tokens: see its secret_type")
+            raise FailedPrecondition("this account generates keys, not access tokens: check its secret_type")
         config = await load_config(view)
         credentials = Credentials(
             client_email=account.email,
@@ -77,7 +77,7 @@ class Secrets:
     async def key(self, ctx: HandlerContext, view: StorageView, account: Account) -> Response:
         """A key of an account."""
         if account.secret_type != KEY:
-            raise FailedPrecondition("this account gives tokens, and no keys: see its secret_type")
+            raise FailedPrecondition("this account generates access tokens, not keys: check its secret_type")
         config, kind = await load_config(view), ctx.data["key_type"] or JSON_FILE
         asker, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
         longest_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s

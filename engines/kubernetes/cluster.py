@@ -80,7 +80,7 @@ class Cluster:
             path = f"{_accounts(account)}{quoted(account.name)}/token"
             status = server.ask("POST", path, {"spec": spec}, until=until).data.get("status") or {}
             if not status.get("token"):
-                raise Unavailable("the Kubernetes API server answers with no token")
+                raise Unavailable("the Kubernetes API server returned no token")
             made.append(str(status["token"]))
 
         in_order(

@@ -54,41 +54,47 @@ _SOURCES = ("service_account_name", "kubernetes_role_name", "generated_role_rule
 
 _CONFIG: Mapping[str, Field] = {
     "kubernetes_host": Text("The API server's URL, such as https://10.0.0.1:6443.", required=True),
-    "kubernetes_ca_cert": Text("Whom to trust in asking it, in PEM.", bytes_max=64 * 1024),
+    "kubernetes_ca_cert": Text("The CA certificate of the API server, in PEM.", bytes_max=64 * 1024),
     "service_account_jwt": Text(
-        "A token that may make the others.",
+        "The token that the engine uses. It must be allowed to create service account tokens.",
         bytes_max=64 * 1024,
         secret=True,
         pattern=r"\s*[\x21-\x7e]+\s*",
         rule="a token",
     ),
-    "disable_local_ca_jwt": Boolean("Taken for the sake of scripts: nothing of the node's own pod is ever used."),
+    "disable_local_ca_jwt": Boolean(
+        "Accepted for compatibility: the credentials of the node's own pod are never used."
+    ),
 }
 _NAMESPACE = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 
 _ROLE: Mapping[str, Field] = {
-    "allowed_kubernetes_namespaces": Texts("The namespaces that tokens may be of; * for any."),
-    "allowed_kubernetes_namespace_selector": Selector("What the labels of others are like that may be asked for."),
-    "service_account_name": Text("An account that is there."),
-    "kubernetes_role_name": Text("A role that is there, for accounts that are made."),
-    "generated_role_rules": Rules("The rules of roles that are made, for accounts that are made."),
+    "allowed_kubernetes_namespaces": Texts("The namespaces in which tokens may be created. * allows all."),
+    "allowed_kubernetes_namespace_selector": Selector(
+        "A label selector for further namespaces in which tokens may be created."
+    ),
+    "service_account_name": Text("An existing service account to create tokens for."),
+    "kubernetes_role_name": Text("An existing Role or ClusterRole to bind to generated service accounts."),
+    "generated_role_rules": Rules("The rules of a generated role to bind to generated service accounts."),
     "kubernetes_role_type": Text("The kind of the role: Role or ClusterRole."),
-    "name_template": Text("What the names of accounts and roles are made of.", bytes_max=2048),
-    "token_default_ttl": Duration("How long a token lives; ten minutes at least.", default=0),
-    "token_max_ttl": Duration("How long it may live.", default=0),
-    "token_default_audiences": Texts("Whom tokens are for; the cluster's own audience."),
-    "extra_labels": Metadata("Labels of what is made.", default=None),
-    "extra_annotations": Metadata("Annotations of it.", default=None),
+    "name_template": Text("The template for the names of generated service accounts and roles.", bytes_max=2048),
+    "token_default_ttl": Duration("The default TTL of tokens: at least ten minutes.", default=0),
+    "token_max_ttl": Duration("The maximum TTL of tokens.", default=0),
+    "token_default_audiences": Texts("The default audiences of tokens. If empty, the cluster's own audience."),
+    "extra_labels": Metadata("Labels for the generated Kubernetes objects.", default=None),
+    "extra_annotations": Metadata("Annotations for the generated Kubernetes objects.", default=None),
 }
 _CREDS: Mapping[str, Field] = {
     "kubernetes_namespace": Text(
-        "The namespace; the only one that the role allows.",
+        "The namespace of the token. Optional if the role allows only one.",
         pattern=_NAMESPACE,
         rule="the name of a namespace: up to 63 of a-z, 0-9 and -",
     ),
-    "cluster_role_binding": Boolean("Whether the role counts in all namespaces.", default=False),
-    "ttl": Duration("How long the token lives.", default=0),
-    "audiences": Texts("Whom it is for."),
+    "cluster_role_binding": Boolean(
+        "Create a ClusterRoleBinding, which grants the role in all namespaces.", default=False
+    ),
+    "ttl": Duration("The TTL of the token.", default=0),
+    "audiences": Texts("The audiences of the token."),
 }
 
 
@@ -122,7 +128,7 @@ class KubernetesEngine:
     """Stateless: everything is in the view. cluster: Kubernetes."""
 
     type = "kubernetes"
-    help = "Tokens of Kubernetes' service accounts, with the meanings of Vault's engine."
+    help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
 
     def __init__(self, cluster: Cluster | None = None) -> None:
         self._cluster = cluster or Cluster()
@@ -134,27 +140,31 @@ class KubernetesEngine:
             PathSpec(
                 CONFIG,
                 {
-                    Operation.READ: OperationSpec(self.read_config, "Read it, without the token."),
+                    Operation.READ: OperationSpec(self.read_config, "Read the configuration, without the token."),
                     Operation.UPDATE: OperationSpec(
-                        self.write_config, "Write it, or change what is sent.", changes(_CONFIG)
+                        self.write_config,
+                        "Create or update the configuration. Omitted parameters keep their values.",
+                        changes(_CONFIG),
                     ),
-                    Operation.DELETE: OperationSpec(self.delete_config, "Delete it."),
+                    Operation.DELETE: OperationSpec(self.delete_config, "Delete the configuration."),
                 },
-                "The API server.",
+                "The connection to the Kubernetes API server.",
             ),
             PathSpec(
                 "check",
-                {Operation.READ: OperationSpec(self.check, "Ask it something.", writes=True)},
-                "Whether the API server takes the engine's token.",
+                {Operation.READ: OperationSpec(self.check, "Test the connection to the API server.", writes=True)},
+                "Checks that the API server accepts the engine's token.",
             ),
             *_ROLES.record_paths(
-                OperationSpec(self.write_role, "Write it, or change what is sent.", changes(_ROLE)),
-                "Which accounts there are tokens of.",
+                OperationSpec(
+                    self.write_role, "Create or update the role. Omitted parameters keep their values.", changes(_ROLE)
+                ),
+                "A role: the service accounts for which tokens are created.",
             ),
             PathSpec(
                 "creds/{name}",
-                {Operation.UPDATE: OperationSpec(self.creds, "Have one made.", _CREDS, writes=True, in_turn=False)},
-                "Tokens of service accounts.",
+                {Operation.UPDATE: OperationSpec(self.creds, "Generate a token.", _CREDS, writes=True, in_turn=False)},
+                "Generates service account tokens.",
                 captures=_ROLES.captures,
             ),
         )
@@ -163,7 +173,7 @@ class KubernetesEngine:
         """Without the token."""
         config = await find(view, CONFIG, Config)
         if config is None:
-            raise NotFound("there is no configuration")
+            raise NotFound("the engine is not configured")
         shown = {name: getattr(config, name) for name in ("kubernetes_host", "kubernetes_ca_cert")}
         return Response(data={**shown, "disable_local_ca_jwt": True})
 
@@ -184,7 +194,7 @@ class KubernetesEngine:
             token = before.service_account_jwt
         if not token:
             raise InvalidArgument(
-                "service_account_jwt is missing: nothing of the node's own pod is ever used",
+                "service_account_jwt is missing: the credentials of the node's own pod are never used",
                 field="service_account_jwt",
             )
         ca_pem = ctx.data["kubernetes_ca_cert"]
@@ -212,26 +222,26 @@ class KubernetesEngine:
         sent = {key: value for key, value in ctx.data.items() if value}
         if not sent.keys() & {"allowed_kubernetes_namespaces", "allowed_kubernetes_namespace_selector"}:
             raise InvalidArgument(
-                "allowed_kubernetes_namespaces is missing: name some, or * for any",
+                "allowed_kubernetes_namespaces is missing: list namespaces, or use * for all",
                 field="allowed_kubernetes_namespaces",
             )
         if not all(
             one == "*" or re.fullmatch(_NAMESPACE, one) for one in sent.get("allowed_kubernetes_namespaces", ())
         ):
             raise InvalidArgument(
-                "allowed_kubernetes_namespaces has names of namespaces, or * for any; for some by their labels there is"
-                " allowed_kubernetes_namespace_selector",
+                "allowed_kubernetes_namespaces must contain namespace names or *; to select namespaces by"
+                " label, use allowed_kubernetes_namespace_selector",
                 field="allowed_kubernetes_namespaces",
             )
         if len(sent.keys() & set(_SOURCES)) != 1:
-            raise InvalidArgument(f"send one of {', '.join(_SOURCES)}, and no other", field=_SOURCES[0])
+            raise InvalidArgument(f"send exactly one of {', '.join(_SOURCES)}", field=_SOURCES[0])
         kinds = {kind.lower(): kind for kind in (ROLE, CLUSTER_ROLE)}
         kind = kinds.get(sent.pop("kubernetes_role_type", ROLE).lower())
         if kind is None:
             raise InvalidArgument("kubernetes_role_type must be Role or ClusterRole", field="kubernetes_role_type")
         role = Role(kubernetes_role_type=kind, **sent)
         if role.token_max_ttl and role.token_default_ttl > role.token_max_ttl:
-            raise InvalidArgument("token_default_ttl is longer than token_max_ttl", field="token_default_ttl")
+            raise InvalidArgument("token_default_ttl must not be longer than token_max_ttl", field="token_default_ttl")
         if role.name_template:
             usernames.check(role.name_template)
         _ROLES.save(ctx, view, role)
@@ -245,12 +255,14 @@ class KubernetesEngine:
         namespace = ctx.data["kubernetes_namespace"] or (allowed[0] if len(allowed) == 1 and allowed[0] != "*" else "")
         by_name = namespace in allowed or "*" in allowed
         if not namespace or not (by_name or role.allowed_kubernetes_namespace_selector):
-            raise InvalidArgument("name a namespace that the role allows", field="kubernetes_namespace")
+            raise InvalidArgument(
+                "kubernetes_namespace must be a namespace that the role allows", field="kubernetes_namespace"
+            )
         ttl_s = ctx.data["ttl"] or role.token_default_ttl
         capped = bool(role.token_max_ttl) and ttl_s > role.token_max_ttl
         ttl_s = role.token_max_ttl if capped else ttl_s
         if 0 < ttl_s < _TOKEN_S_MIN:
-            raise InvalidArgument("a token of Kubernetes lives ten minutes at least", field="ttl")
+            raise InvalidArgument("the ttl of a Kubernetes token must be at least ten minutes", field="ttl")
         account = self._account(ctx, role, namespace)
         audiences = ctx.data["audiences"] or role.token_default_audiences
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector
@@ -272,13 +284,16 @@ class KubernetesEngine:
                 private={"account": msgspec.to_builtins(traces(account))} if account.role else {},
             ),
             act=Act(do=make),
-            warnings=("the token lives as long as token_max_ttl allows, not longer",) if capped else (),
+            warnings=("the token's TTL was reduced to token_max_ttl",) if capped else (),
         )
 
     def _account(self, ctx: HandlerContext, role: Role, namespace: str) -> Account:
         everywhere = ctx.data["cluster_role_binding"]
         if everywhere and (role.service_account_name or role.kubernetes_role_type != CLUSTER_ROLE):
-            raise InvalidArgument("only a ClusterRole counts in all namespaces", field="cluster_role_binding")
+            raise InvalidArgument(
+                "cluster_role_binding requires a role whose kubernetes_role_type is ClusterRole",
+                field="cluster_role_binding",
+            )
         if role.service_account_name:
             return Account(namespace=namespace, name=role.service_account_name)
         role_name = ctx.fields["name"]
@@ -308,5 +323,5 @@ class KubernetesEngine:
 async def _config(view: StorageView) -> Config:
     config = await find(view, CONFIG, Config)
     if config is None:
-        raise FailedPrecondition("there is no API server: write kubernetes_host and service_account_jwt to config")
+        raise FailedPrecondition("no API server is configured: write kubernetes_host and service_account_jwt to config")
     return config

@@ -42,7 +42,7 @@ class Rules(Text):
         text = super().read(value, name)
         if text and not rules_of(text):
             raise InvalidArgument(
-                f'{name} must be {{"rules": [...]}}, as in a Role of Kubernetes',
+                f'{name} must be {{"rules": [...]}}, as in a Kubernetes Role',
                 field=name,
             )
         return text
@@ -69,7 +69,9 @@ class Selector(Text):
         try:
             _ = text and selects(text, {})
         except (ValueError, TypeError, KeyError, AttributeError):
-            raise InvalidArgument(f'{name} must be such as {{"matchLabels": {{"tier": "web"}}}}', field=name) from None
+            raise InvalidArgument(
+                f'{name} must be a label selector such as {{"matchLabels": {{"tier": "web"}}}}', field=name
+            ) from None
         return text
 
 

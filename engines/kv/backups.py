@@ -16,7 +16,9 @@ from holdfast.proto.errors import AlreadyExists, InvalidArgument
 _SEALED_UNDER = "backup-key"
 _KIND = "secret"
 
-RESTORE = {"backup": Base64("What `backup` gave.", bytes_max=BACKUP_BYTES_MAX, required=True, secret=True)}
+RESTORE = {
+    "backup": Base64("The value that backup/<path> returned.", bytes_max=BACKUP_BYTES_MAX, required=True, secret=True)
+}
 
 
 class _Backup(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,14 +54,16 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     try:
         found = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
-        raise InvalidArgument("this backup was made by a newer version: upgrade this node", field="backup") from None
+        raise InvalidArgument(
+            "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
+        ) from None
     await check_may_create(ctx, f"data/{found.path}")
     there = secret_of(await view.get(f"meta/{found.path}"))
     if there is not None and there.gone(ctx.now):
         remove(view, found.path, there)
     elif there is not None:
         raise AlreadyExists(
-            "there is a secret at the path of this backup: delete and purge it first",
+            "a secret already exists at the backup's path: delete and purge it first",
             details=DELETED if there.deleted else None,
         )
     secret = secret_of(found.secret)

@@ -60,7 +60,7 @@ class WatchedSecrets:
         try:
             secret = Secret.decode(record)
         except (msgspec.MsgspecError, ValueError):
-            raise Corruption("a secret's metadata does not parse: restore this node from its peers") from None
+            raise Corruption("a secret's metadata is corrupt: restore this node from its peers") from None
         if secret.gone(now):
             return SecretChange(path, ChangeKind.DESTROYED, 0)
         if secret.deleted is not None:

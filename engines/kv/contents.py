@@ -83,7 +83,7 @@ async def content_of(ctx: HandlerContext) -> Content:
     if not given:
         raise InvalidArgument('the request has no data: send the secret as the object "data"', field="data")
     if len(given) > 1:
-        raise InvalidArgument(f"the request has {' and '.join(given)}: send one of them", field=given[1])
+        raise InvalidArgument(f"the request has {' and '.join(given)}: send only one of them", field=given[1])
     if given == ["data"]:
         return Content(Form.OBJECT, await encode_data(data["data"]))
     if given == ["binary"]:

@@ -27,9 +27,9 @@ def chosen(data: dict[str, Any], secret: Secret) -> int:
         named.append(secret.labels().get(data["stage"]))
     number = named[0] if named else secret.current
     if number is None or None in named or number not in secret.versions:
-        raise NotFound("the secret has no such version: it was never written, or newer ones have pushed it out")
+        raise NotFound("the secret has no such version: it was never written, or was removed because of max_versions")
     if set(named) > {number}:
-        raise FailedPrecondition("what the request says of the version is true of different ones: say less")
+        raise FailedPrecondition("version, version_id and stage select different versions: send only one of them")
     return number
 
 

@@ -94,7 +94,7 @@ _NOTHING = Response()
 class KvEngine:
     """Versioned secrets. Stateless: everything is in the view. databases: has users of databases take new passwords."""
 
-    help = "Versioned secrets with the meanings of Vault's KV version 2."
+    help = "Versioned secrets, compatible with Vault's KV version 2."
     period_s = PERIOD_S
 
     def __init__(self, databases: Databases | None = None) -> None:
@@ -116,17 +116,17 @@ class KvEngine:
     def check_options(self, options: Mapping[str, str]) -> None:
         """Raise InvalidArgument for options of a mount that this engine does not take."""
         if not options.keys() <= {"version"}:
-            raise InvalidArgument("the engine kv takes one option: version", field="options")
+            raise InvalidArgument("the kv engine accepts only the option version", field="options")
         if options.get("version", VERSIONED) not in (PLAIN, VERSIONED):
             raise InvalidArgument(
-                'version must be "2", for secrets with versions, or "1", for secrets without', field="options"
+                'version must be "2" for versioned secrets or "1" for unversioned secrets', field="options"
             )
 
     def check_change(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
         """Raise InvalidArgument for a change of options that this engine cannot make: versions can be turned on, and
         not off, for what would become of them?"""
         if (_version_of(before), _version_of(after)) == (VERSIONED, PLAIN):
-            raise InvalidArgument("versions cannot be turned off: enable another mount with version=1", field="options")
+            raise InvalidArgument("versioning cannot be disabled: enable another mount with version=1", field="options")
 
     def variant(self, options: Mapping[str, str]) -> Engine:
         """The engine that serves a mount with these options."""
@@ -234,17 +234,17 @@ def _version_of_secret(secret: Secret | None, ctx: HandlerContext) -> tuple[Secr
         raise not_found()
     wanted = ctx.data["version"]
     if secret.version(wanted) is None:
-        raise NotFound("the secret has no such version: it was never written, or newer ones have pushed it out")
+        raise NotFound("the secret has no such version: it was never written, or was removed because of max_versions")
     return secret, wanted or secret.current
 
 
 _READ_WITH_DETAILS = tells_recovery(read_with_details)
 
-_PATH = {"path": "The path of the secret below the mount."}
+_PATH = {"path": "The path of the secret, relative to the mount."}
 
-_PUT_DATA = OperationSpec(tells_recovery(write_data), "Write a new version.", WRITE)
-_PUT_METADATA = OperationSpec(write_metadata, "Change the settings of a secret.", METADATA)
-_PUT_CONFIG = OperationSpec(write_config, "Change the settings of the mount.", MOUNT_SETTINGS)
+_PUT_DATA = OperationSpec(tells_recovery(write_data), "Write a new version of a secret.", WRITE)
+_PUT_METADATA = OperationSpec(write_metadata, "Update a secret's metadata.", METADATA)
+_PUT_CONFIG = OperationSpec(write_config, "Update the mount's configuration.", MOUNT_SETTINGS)
 
 _LISTER = DetailedLister("data/", "metadata/")
 
@@ -252,19 +252,25 @@ _PATHS: tuple[PathSpec, ...] = (
     PathSpec(
         "config",
         {
-            Operation.READ: OperationSpec(read_config, "Read the settings of the mount."),
+            Operation.READ: OperationSpec(read_config, "Read the mount's configuration."),
             Operation.CREATE: _PUT_CONFIG,
             Operation.UPDATE: _PUT_CONFIG,
         },
-        "What holds for secrets that do not say.",
+        "The mount's configuration: defaults for all its secrets.",
     ),
     PathSpec(
         "data/{path...}",
         {
-            Operation.READ: OperationSpec(read_data, "Read a version, by default the current one.", READ, reads=True),
+            Operation.READ: OperationSpec(
+                read_data, "Read a version of a secret, by default the current version.", READ, reads=True
+            ),
             Operation.CREATE: _PUT_DATA,
             Operation.UPDATE: _PUT_DATA,
-            Operation.PATCH: OperationSpec(patch_data, "Merge a patch into the current version (RFC 7396).", PATCH),
+            Operation.PATCH: OperationSpec(
+                patch_data,
+                "Create a new version by applying a JSON merge patch (RFC 7396) to the current version.",
+                PATCH,
+            ),
             Operation.DELETE: OperationSpec(delete_latest, "Soft-delete the current version."),
         },
         "The data of a secret.",
@@ -279,34 +285,38 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "undelete/{path...}",
-        {Operation.UPDATE: OperationSpec(undelete_versions, "Bring soft-deleted versions back.", VERSIONS, frees=True)},
-        "Brings versions of a secret back.",
+        {Operation.UPDATE: OperationSpec(undelete_versions, "Restore soft-deleted versions.", VERSIONS, frees=True)},
+        "Restores soft-deleted versions of a secret.",
         captures=_PATH,
     ),
     PathSpec(
         "destroy/{path...}",
         {
             Operation.UPDATE: OperationSpec(
-                destroy_versions, "Remove the data of versions for good.", VERSIONS, frees=True
+                destroy_versions, "Permanently remove the data of versions.", VERSIONS, frees=True
             )
         },
-        "Removes versions of a secret for good.",
+        "Permanently destroys versions of a secret.",
         captures=_PATH,
     ),
     PathSpec(
         "import",
         {
             Operation.UPDATE: OperationSpec(
-                import_secrets, "Append versions to many secrets at once.", IMPORT_ALL, in_turn=False
+                import_secrets, "Import versions of several secrets in one request.", IMPORT_ALL, in_turn=False
             )
         },
-        "Takes over many secrets that were written elsewhere. Who may do it can write any history of any secret.",
+        "Imports several secrets from another store. Access to this path allows writing any history for any secret.",
         sudo=True,
     ),
     PathSpec(
         "import/{path...}",
-        {Operation.UPDATE: OperationSpec(import_versions, "Append versions with their numbers and times.", IMPORT)},
-        "Takes over versions that were written elsewhere. Who may do it can write any history.",
+        {
+            Operation.UPDATE: OperationSpec(
+                import_versions, "Import versions with their original numbers and timestamps.", IMPORT
+            )
+        },
+        "Imports versions from another store. Access to this path allows writing any history for the secret.",
         sudo=True,
         captures=_PATH,
     ),
@@ -314,66 +324,82 @@ _PATHS: tuple[PathSpec, ...] = (
         "metadata/{path...}",
         {
             Operation.READ: OperationSpec(
-                tells_recovery(read_metadata), "Read the settings and the versions' metadata.", DETAILED
+                tells_recovery(read_metadata), "Read the metadata of a secret and its versions.", DETAILED
             ),
             Operation.CREATE: _PUT_METADATA,
             Operation.UPDATE: _PUT_METADATA,
-            Operation.PATCH: OperationSpec(patch_metadata, "Change some settings of a secret.", SETTINGS_PATCH),
+            Operation.PATCH: OperationSpec(patch_metadata, "Update part of a secret's metadata.", SETTINGS_PATCH),
             Operation.LIST: OperationSpec(
-                tells_recovery(DetailedLister("data/", "metadata/")), "List the names below a path.", DETAILED_PAGE
+                tells_recovery(DetailedLister("data/", "metadata/")), "List the keys under a path.", DETAILED_PAGE
             ),
             Operation.DELETE: OperationSpec(
                 tells_recovery(delete_secret), "Delete a secret with all its versions.", DELETION
             ),
         },
-        "The settings of a secret, and the list of secrets.",
+        "The metadata of a secret, and the list of secrets.",
         captures=_PATH,
         exists=secret_exists,
     ),
     PathSpec(
         "recover/{path...}",
-        {Operation.UPDATE: OperationSpec(tells_recovery(recover_secret), "Bring a deleted secret back.")},
-        "Brings a secret back that was deleted with a recovery window.",
+        {Operation.UPDATE: OperationSpec(tells_recovery(recover_secret), "Recover a deleted secret.")},
+        "Recovers a deleted secret within its recovery window.",
         captures=_PATH,
     ),
     PathSpec(
         "purge/{path...}",
-        {Operation.UPDATE: OperationSpec(purge_secret, "Remove a secret for good.", PURGING, frees=True)},
-        "Removes a secret for good, whatever recovery window it would have.",
+        {Operation.UPDATE: OperationSpec(purge_secret, "Permanently remove a secret.", PURGING, frees=True)},
+        "Permanently removes a secret, bypassing its recovery window.",
         captures=_PATH,
     ),
     PathSpec(
         "backup/{path...}",
-        {Operation.READ: OperationSpec(back_up, "Back a secret up, readable to this mount only.", writes=True)},
-        "Backs a secret up with all its versions.",
+        {
+            Operation.READ: OperationSpec(
+                back_up, "Create a backup of a secret that only this mount can decrypt.", writes=True
+            )
+        },
+        "Backs up a secret with all its versions.",
         captures=_PATH,
     ),
     PathSpec(
         "restore",
-        {Operation.UPDATE: OperationSpec(tells_recovery(restore), "Make a secret of a backup, at its path.", RESTORE)},
-        "Restores a secret that is gone.",
+        {
+            Operation.UPDATE: OperationSpec(
+                tells_recovery(restore), "Restore a secret from a backup to its original path.", RESTORE
+            )
+        },
+        "Restores a secret that no longer exists from a backup.",
     ),
     *ROTATION_PATHS,
     *RESOURCE_POLICY_PATHS,
     PathSpec(
         "random-password",
-        {Operation.UPDATE: OperationSpec(random_password, "Make a random password.", RULES, in_turn=False, reads=True)},
-        "Random passwords. Nothing is stored.",
+        {
+            Operation.UPDATE: OperationSpec(
+                random_password, "Generate a random password.", RULES, in_turn=False, reads=True
+            )
+        },
+        "Generates random passwords without storing them.",
     ),
     PathSpec(
         "attributes/{path...}",
         {
             Operation.UPDATE: OperationSpec(
-                tells_recovery(write_attributes), "Change what is said of a version.", {**WHICH, **ATTRIBUTES}
+                tells_recovery(write_attributes), "Update the attributes of a version.", {**WHICH, **ATTRIBUTES}
             )
         },
-        "Whether a version can be read, when it is valid, its content type and tags.",
+        "The attributes of a version: whether it is enabled, its validity period, content type and tags.",
         captures=_PATH,
     ),
     PathSpec(
         "stages/{path...}",
-        {Operation.UPDATE: OperationSpec(write_stages, "Put a stage label on a version, or take it away.", STAGES)},
-        "Labels that point to versions; AWSCURRENT is the one that is read.",
+        {
+            Operation.UPDATE: OperationSpec(
+                write_stages, "Attach a stage label to a version, move it, or remove it.", STAGES
+            )
+        },
+        "Stage labels, which point to versions. A read returns the AWSCURRENT version by default.",
         captures=_PATH,
     ),
     PathSpec(
@@ -381,7 +407,7 @@ _PATHS: tuple[PathSpec, ...] = (
         {
             Operation.READ: OperationSpec(
                 read_subkeys,
-                "Read the names inside a version, without the values.",
+                "Read the keys in a version, without their values.",
                 SUBKEYS,
             )
         },

@@ -34,7 +34,7 @@ class CustomMetadata(Metadata):
         """See Field: a dict of str."""
         given = super().read(value, name)
         if not all(key.isprintable() and text and text.isprintable() for key, text in given.items()):
-            raise InvalidArgument(f"{name} has an empty value, or an unprintable character", field=name)
+            raise InvalidArgument(f"{name} must not contain empty values or unprintable characters", field=name)
         return given
 
 
@@ -69,63 +69,69 @@ class Tags(Metadata):
     value_bytes_max: int = 1024
 
 
-CUSTOM_METADATA = CustomMetadata("Up to 64 strings by name; replaces those there are.")
+CUSTOM_METADATA = CustomMetadata("Up to 64 key-value pairs of strings. Replaces the existing custom metadata.")
 
-TAGS = Tags("Up to 50 strings by name: the tags of the version alone. Other versions keep theirs.", count_max=50)
+TAGS = Tags("Up to 50 key-value pairs of strings. They apply to this version only.", count_max=50)
 
 WHICH: Mapping[str, Field] = {
-    "version": Integer("The version; 0 or nothing for the current one.", default=0),
-    "version_id": Text("The version with this id.", bytes_max=64),
-    "stage": Text("The version with this stage label.", bytes_max=256),
+    "version": Integer("The version number. If omitted or 0, the current version.", default=0),
+    "version_id": Text("Select the version with this id.", bytes_max=64),
+    "stage": Text("Select the version with this stage label.", bytes_max=256),
 }
 
-DETAILS = Boolean("Whether to show all that is known, and a version's data as a text or bytes.", default=False)
+DETAILS = Boolean("Return all metadata, and a version's data as a string or bytes.", default=False)
 
 READ: Mapping[str, Field] = {
     **WHICH,
     "details": DETAILS,
-    "accessed": Boolean(
-        "With `details`: whether the secret is to show today as the day of its last access.", default=False
-    ),
+    "accessed": Boolean("With `details`: record today as the secret's last access date.", default=False),
 }
 
 DETAILED: Mapping[str, Field] = {"details": DETAILS}
 
 DELETION: Mapping[str, Field] = {
-    "recovery_window": Duration("How long it can be recovered; for as long as the mount says where it is not said."),
-    "recoverable": Boolean("Whether it can be recovered for 90 days where neither says.", default=False),
+    "recovery_window": Duration(
+        "How long the deleted secret can be recovered. Defaults to the mount's recovery_window."
+    ),
+    "recoverable": Boolean(
+        "Use a recovery window of 90 days if neither the request nor the mount sets one.", default=False
+    ),
 }
 
-PURGING: Mapping[str, Field] = {
-    "deleted": Boolean("Whether only a secret is removed that is deleted already.", default=False)
-}
+PURGING: Mapping[str, Field] = {"deleted": Boolean("Purge the secret only if it is already deleted.", default=False)}
 
 STAGES: Mapping[str, Field] = {
     "stage": Text("The stage label.", required=True, bytes_max=256),
-    "move_to": Text("The id of the version that gets it.", bytes_max=64),
-    "remove_from": Text("The id of the version that has it.", bytes_max=64),
+    "move_to": Text("The id of the version to attach the label to.", bytes_max=64),
+    "remove_from": Text("The id of the version that currently has the label.", bytes_max=64),
 }
 
-VERSION: Mapping[str, Field] = {"version": Integer("The version to read; 0 or nothing for the current one.", default=0)}
+VERSION: Mapping[str, Field] = {
+    "version": Integer("The version to read. If omitted or 0, the current version.", default=0)
+}
 
 VERSIONS: Mapping[str, Field] = {
-    "versions": Integers("The numbers of the versions.", required=True, minimum=1, count_max=VERSIONS_PER_REQUEST_MAX)
+    "versions": Integers("The version numbers.", required=True, minimum=1, count_max=VERSIONS_PER_REQUEST_MAX)
 }
 
 SETTINGS: Mapping[str, Field] = {
-    "max_versions": Integer("How many versions are kept; 0 for the default of 10.", maximum=MAX_VERSIONS_LIMIT),
-    "cas_required": Boolean("Whether every write must send options.cas."),
-    "delete_version_after": Duration('How long a new version lives, such as "720h"; "0s" for ever.'),
+    "max_versions": Integer(
+        "The number of versions to retain. 0 selects the default of 10.", maximum=MAX_VERSIONS_LIMIT
+    ),
+    "cas_required": Boolean("Require options.cas (check-and-set) on every write."),
+    "delete_version_after": Duration(
+        'The time after which a new version is deleted, such as "720h". "0s" means never.'
+    ),
     "custom_metadata": CUSTOM_METADATA,
-    "description": Text("What the secret is, for people.", default=None, bytes_max=8192),
+    "description": Text("A human-readable description of the secret.", default=None, bytes_max=8192),
     "key": Text(
-        'A transit key that new versions are encrypted under in addition, such as "transit/shop"; "" for none.',
+        'A transit key that additionally encrypts new versions, such as "transit/shop". Empty for none.',
         default=None,
         pattern=r"[^\x00-\x1f]+/[^/\x00-\x1f]+",
-        rule="the path of a mount, a slash and the name of a key",
+        rule="a mount path, a slash and a key name",
     ),
     "replicas": Texts(
-        "The clusters that are to have it, too, by the names that sys/replication has for them.",
+        "The clusters to replicate the secret to, by their names in sys/replication.",
         default=None,
         count_max=REPLICAS_MAX,
     ),
@@ -133,25 +139,27 @@ SETTINGS: Mapping[str, Field] = {
 
 SETTINGS_PATCH: Mapping[str, Field] = {
     **SETTINGS,
-    "custom_metadata": Object("Strings by name, merged into those there are; null removes one."),
-    "tags": Object("The same, with as long names and values as AWS and Azure take, and values that may be empty."),
+    "custom_metadata": Object("Key-value pairs of strings to merge into the custom metadata. null removes a key."),
+    "tags": Object("Like custom_metadata, but with the length limits of AWS and Azure tags. Values may be empty."),
 }
 
-EXISTS = Boolean("Write only if there is a secret at this path, or only if there is none.")
+EXISTS = Boolean("If true, write only if the secret exists. If false, write only if it does not exist.")
 
 METADATA: Mapping[str, Field] = {
     **SETTINGS,
-    "tags": Tags("The same as custom_metadata, with as long names and values as AWS and Azure take."),
+    "tags": Tags("Like custom_metadata, but with the length limits of AWS and Azure tags."),
     "exists": EXISTS,
-    "details": Boolean("Whether to answer with all that is known of the secret.", default=False),
+    "details": Boolean("Return all metadata of the secret.", default=False),
 }
 
 PATCH: Mapping[str, Field] = {
     "data": Object("The secret, a JSON object of at most 1 MiB.", secret=True),
     "options": Object(
-        "How it is written.",
+        "Options for the write.",
         members={
-            "cas": Integer("Write only if this is the current version; 0 if there is none."),
+            "cas": Integer(
+                "Check-and-set: write only if this is the current version. 0 requires that the secret has no version."
+            ),
             "exists": EXISTS,
         },
     ),
@@ -159,38 +167,43 @@ PATCH: Mapping[str, Field] = {
 
 ATTRIBUTES: Mapping[str, Field] = {
     "enabled": Boolean("Whether the version can be read."),
-    "not_before": Moment("From when on its reader should use it."),
-    "expires": Moment("Until when its reader should use it."),
-    "content_type": Text("What the data is, in a word.", default=None, bytes_max=255),
+    "not_before": Moment("The time from which clients should use the version."),
+    "expires": Moment("The time after which clients should stop using the version."),
+    "content_type": Text("A label for the type of the data, such as a media type.", default=None, bytes_max=255),
     "tags": TAGS,
 }
 
 WRITE: Mapping[str, Field] = {
     **PATCH,
-    "text": Text("The secret as a text, in place of data.", default=None, bytes_max=DATA_BYTES_MAX, secret=True),
-    "binary": Base64("The secret as bytes, in place of data.", bytes_max=DATA_BYTES_MAX, secret=True),
-    "version_id": Text("The id of the new version. Sent again with the same data, nothing changes.", bytes_max=64),
-    "stages": Texts("Its stage labels; AWSCURRENT where none is said.", count_max=STAGES_MAX),
+    "text": Text("The secret as a string, instead of data.", default=None, bytes_max=DATA_BYTES_MAX, secret=True),
+    "binary": Base64("The secret as bytes, instead of data.", bytes_max=DATA_BYTES_MAX, secret=True),
+    "version_id": Text(
+        "The id of the new version. Repeating a write with the same id and data has no effect.", bytes_max=64
+    ),
+    "stages": Texts("The stage labels of the new version. Defaults to AWSCURRENT.", count_max=STAGES_MAX),
     **ATTRIBUTES,
-    "details": Boolean("Whether to answer with all that is known of the new version.", default=False),
-    "settings": Object("Settings of the secret that are changed with it.", members=SETTINGS),
+    "details": Boolean("Return all metadata of the new version.", default=False),
+    "settings": Object("Settings of the secret to update in the same write.", members=SETTINGS),
 }
 
 PAGE: Mapping[str, Field] = {
-    "after": Text("The last name of the page before."),
+    "after": Text("The last key of the previous page."),
     "limit": PAGING["limit"],
-    "recursive": Boolean("Whether to give the paths of all secrets at any depth.", default=False),
-    "filtered": Boolean("Whether to leave out what the token may neither read nor list.", default=False),
-    "more": Boolean("Whether to say, in `more`, if other names follow these.", default=False),
+    "recursive": Boolean("List the paths of all secrets at any depth.", default=False),
+    "filtered": Boolean("Omit keys that the token can neither read nor list.", default=False),
+    "more": Boolean("Report in `more` whether further keys follow this page.", default=False),
 }
 
 DETAILED_PAGE: Mapping[str, Field] = {
     **PAGE,
-    "details": Boolean("Whether to show all that is known of each secret, in `secrets`.", default=False),
-    "deleted": Boolean("With details: only secrets that are deleted and can be recovered, or only others."),
+    "details": Boolean("Return the metadata of each secret in `secrets`.", default=False),
+    "deleted": Boolean("With `details`: if true, list only recoverable deleted secrets; if false, only the others."),
 }
 
-SUBKEYS: Mapping[str, Field] = {**VERSION, "depth": Integer("How many levels to show; 0 for all.", default=0)}
+SUBKEYS: Mapping[str, Field] = {
+    **VERSION,
+    "depth": Integer("The number of nesting levels to return. 0 means all.", default=0),
+}
 
 
 def secret_data(data: Mapping[str, Any]) -> dict[str, Any]:
@@ -205,7 +218,7 @@ def secret_data(data: Mapping[str, Any]) -> dict[str, Any]:
 def check_exists(wanted: bool | None, secret: Secret | None) -> None:  # noqa: FBT001  (as it was sent)
     """Raise AlreadyExists or NotFound where a secret is there and was not to be, or the other way round."""
     if wanted is False and secret is not None:
-        raise AlreadyExists("a secret is stored at this path: change it, or take another path")
+        raise AlreadyExists("a secret already exists at this path: update it, or use another path")
     if wanted and secret is None:
         raise NotFound("no secret is stored at this path")
 
@@ -221,21 +234,23 @@ def check_options(data: Mapping[str, Any], secret: Secret | None, *, required: b
     if cas is None:
         if required or (secret is not None and secret.cas_required):
             raise InvalidArgument(
-                "this secret, or its mount, requires check-and-set: send options.cas with its current version",
+                "this secret or its mount requires check-and-set: send options.cas with the current version",
                 field="options.cas",
             )
     elif cas != (0 if secret is None else secret.current):
-        raise Conflict("options.cas is not the current version: read the secret again and decide anew")
+        raise Conflict("options.cas is not the current version: read the secret again and retry")
 
 
 MOUNT_SETTINGS: Mapping[str, Field] = {
     "max_versions": Integer(
-        "How many versions are kept of a secret that does not say; 0 for 10.", maximum=MAX_VERSIONS_LIMIT
+        "The default number of versions to retain for each secret. 0 means 10.", maximum=MAX_VERSIONS_LIMIT
     ),
-    "cas_required": Boolean("Whether every write to any secret must send options.cas."),
-    "delete_version_after": Duration('How long a new version of a secret lives that does not say; "0s" for ever.'),
-    "recovery_window": Duration('How long a deleted secret can be recovered; "0s" for not at all.'),
-    "purge_protection": Boolean("Whether nothing is removed for good within that time. Cannot be turned off again."),
+    "cas_required": Boolean("Require options.cas (check-and-set) on every write to any secret."),
+    "delete_version_after": Duration('The default time after which a new version is deleted. "0s" means never.'),
+    "recovery_window": Duration('How long a deleted secret can be recovered. "0s" disables recovery.'),
+    "purge_protection": Boolean(
+        "Forbid permanent removal during the recovery window. Cannot be disabled once enabled."
+    ),
 }
 
 
@@ -248,7 +263,7 @@ def patched(data: Mapping[str, Any], secret: Secret) -> dict[str, str] | None:
     form.read({key: value for key, value in data[name].items() if value is not None}, name)
     merged = {key: value for key, value in {**secret.custom_metadata, **data[name]}.items() if value is not None}
     if len(merged) > max(form.count_max, len(secret.custom_metadata)):  # another protocol may have written more
-        raise InvalidArgument(f"{name} may have {form.count_max} names", field=name)
+        raise InvalidArgument(f"{name} can have at most {form.count_max} keys", field=name)
     return merged
 
 

@@ -34,26 +34,29 @@ IMPORT: Mapping[str, Field] = {
         required=True,
         members={
             "version": Integer(
-                "Its number: the one after the current version; any for a secret that has none.",
+                "The version number: the current version plus one, or any number if the secret has no version.",
                 required=True,
                 minimum=1,
                 maximum=VERSION_NUMBER_MAX,
             ),
-            "created_time": Moment("When it was written; now if it is not said."),
-            "deletion_time": Moment("When it was or will be deleted."),
-            "destroyed": Boolean("Whether its data is gone for good.", default=False),
-            "data": Object("Its data, unless it is destroyed.", secret=True),
+            "created_time": Moment("When the version was written. Defaults to now."),
+            "deletion_time": Moment("When the version was or will be deleted."),
+            "destroyed": Boolean("Whether the version's data was permanently destroyed.", default=False),
+            "data": Object("The version's data. Omit it for a destroyed version.", secret=True),
         },
     ),
-    "created_time": Moment("When the secret was made, for one that is not there yet."),
+    "created_time": Moment("When the secret was created. Used only if the secret does not exist yet."),
     **SETTINGS,
 }
 
 IMPORT_ALL: Mapping[str, Field] = {
     "secrets": Objects(
-        "The secrets, each with its path and the members of import/PATH. All of them are taken over, or none.",
+        "The secrets, each with its path and the parameters of import/<path>. The import is atomic.",
         required=True,
-        members={"path": Text("Its path in this mount.", required=True, bytes_max=768), **IMPORT},
+        members={
+            "path": Text("The path of the secret, relative to the mount.", required=True, bytes_max=768),
+            **IMPORT,
+        },
         count_max=SECRETS_MAX,
     ),
 }
@@ -82,9 +85,13 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
     for given in ctx.data["versions"]:
         number, data = given["version"], given["data"]
         if secret.newest and number != secret.newest + 1:
-            raise Conflict("a version is not the one after the current version: read the secret again and decide anew")
+            raise Conflict(
+                "an imported version does not directly follow the current version: read the secret again and retry"
+            )
         if given["destroyed"] == (data is not None):
-            raise InvalidArgument("a version has data, or is destroyed, and not both", field="versions.data")
+            raise InvalidArgument(
+                "each version must either have data or be destroyed, but not both", field="versions.data"
+            )
         version = Version(given["created_time"] or ctx.now, given["deletion_time"], given["destroyed"], key=secret.key)
         secret, dropped = secret.with_version(number, version, mount)
         if data is not None:

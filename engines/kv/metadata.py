@@ -67,9 +67,9 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
     before = await read_settings(view)
     after = msgspec.structs.replace(before, **settings(ctx.data, MOUNT_SETTINGS))
     if before.purge_protection and (not after.purge_protection or after.recovery_window_s < before.recovery_window_s):
-        raise FailedPrecondition("purge protection stays, and so does the recovery window that it protects")
+        raise FailedPrecondition("purge protection cannot be disabled, and its recovery window cannot be shortened")
     if after.purge_protection and not after.recovery_window_s:
-        raise InvalidArgument("purge protection needs a recovery window: send both", field="recovery_window")
+        raise InvalidArgument("purge_protection requires a recovery_window: send both", field="recovery_window")
     if after != before:
         view.put(CONFIG, after.encode())
     return _NOTHING

@@ -49,16 +49,16 @@ def decode_plain(record: bytes) -> Plain:
     try:
         plain = msgspec.msgpack.decode(record, type=Plain)
     except (msgspec.MsgspecError, ValueError):
-        raise Corruption("an unversioned secret does not parse: restore this node from its peers") from None
+        raise Corruption("an unversioned secret is corrupt: restore this node from its peers") from None
     if plain.format != _FORMAT:
-        raise Corruption("an unversioned secret has a format that this build does not read: upgrade the node")
+        raise Corruption("an unversioned secret has an unsupported format: upgrade this node")
     return plain
 
 
 class PlainEngine:
     """Unversioned secrets. Stateless: everything is in the view."""
 
-    help = "Secrets without versions: a path holds one object, and a write replaces it."
+    help = "Unversioned secrets, compatible with Vault's KV version 1. A write replaces the secret."
 
     @property
     def type(self) -> str:
@@ -75,7 +75,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if record is None:
         raise NotFound("no secret is stored at this path")
     if not is_plain(record):
-        raise Corruption("a versioned secret in a mount without versions: restore this node from its peers")
+        raise Corruption("an unversioned mount contains a versioned secret: restore this node from its peers")
     text = decode_plain(record).data
     response = await respond_with(ctx, text)
     data = await json_worker.run(_refresh_fields, text) if response.data is None else response.data
@@ -104,7 +104,7 @@ def _refresh_s(data: Mapping[str, Any]) -> int:
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
-        raise InvalidArgument("the request has no data: send the secret's members", field="data")
+        raise InvalidArgument("the request has no data: send at least one key-value pair", field="data")
     encoded = await encode_data(dict(ctx.data))
     view.put(_path(ctx.fields), Plain(_FORMAT, ctx.now, encoded).encode())
     return Response()
@@ -125,7 +125,7 @@ def _path(fields: Mapping[str, str]) -> str:
 
 _REFRESH = Duration("How soon clients should read the secret again.")
 
-_WRITE = OperationSpec(_write, "Write the secret: its members are the request's, whatever they are.", free_form=True)
+_WRITE = OperationSpec(_write, "Write the secret. The request's key-value pairs replace its data.", free_form=True)
 
 _PATHS: tuple[PathSpec, ...] = (
     PathSpec(
@@ -134,11 +134,11 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.READ: OperationSpec(_read, "Read the secret."),
             Operation.CREATE: _WRITE,
             Operation.UPDATE: _WRITE,
-            Operation.DELETE: OperationSpec(_delete, "Remove the secret."),
-            Operation.LIST: OperationSpec(Lister("", ""), "List the names below a path.", PAGE),
+            Operation.DELETE: OperationSpec(_delete, "Delete the secret."),
+            Operation.LIST: OperationSpec(Lister("", ""), "List the keys under a path.", PAGE),
         },
-        "A secret without versions.",
-        captures={"path": "The path of the secret below the mount."},
+        "An unversioned secret.",
+        captures={"path": "The path of the secret, relative to the mount."},
         exists=_exists,
     ),
 )

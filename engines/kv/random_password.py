@@ -19,14 +19,15 @@ _KINDS = {
 }
 
 RULES: Mapping[str, Field] = {
-    "length": Integer("How many characters it has.", minimum=1, maximum=LENGTH_MAX, default=LENGTH_DEFAULT),
-    "exclude_characters": Text("Characters that it does not hold.", bytes_max=4 * LENGTH_MAX),
-    **{
-        f"exclude_{kind}": Boolean(f"Whether it holds no {kind.removesuffix('case')} characters.", default=False)
-        for kind in _KINDS
-    },
-    "include_space": Boolean("Whether it may hold spaces.", default=False),
-    "require_each_included_type": Boolean("Whether it holds each kind that is not left out.", default=True),
+    "length": Integer(
+        "The length of the password in characters.", minimum=1, maximum=LENGTH_MAX, default=LENGTH_DEFAULT
+    ),
+    "exclude_characters": Text("Characters to exclude from the password.", bytes_max=4 * LENGTH_MAX),
+    **{f"exclude_{kind}": Boolean(f"Exclude {kind} from the password.", default=False) for kind in _KINDS},
+    "include_space": Boolean("Allow spaces in the password.", default=False),
+    "require_each_included_type": Boolean(
+        "Require at least one character of each class that is not excluded.", default=True
+    ),
 }
 
 
@@ -47,11 +48,12 @@ def password_of(random_bytes: Callable[[int], bytes], rules: Mapping[str, Any]) 
     space = " " if rules["include_space"] and " " not in excluded else ""
     letters = "".join(kinds) + space
     if not letters:
-        raise InvalidArgument("these rules leave no characters: exclude fewer", field="exclude_characters")
+        raise InvalidArgument("all characters are excluded: exclude fewer", field="exclude_characters")
     required = kinds if rules["require_each_included_type"] else []
     if len(required) > rules["length"]:
         raise InvalidArgument(
-            f"{len(required)} kinds of characters do not fit: make it longer, or exclude some",
+            f"the password is too short for {len(required)} required character classes: increase length, or"
+            " exclude a class",
             field="length",
         )
     below = _Below(random_bytes)

@@ -72,7 +72,7 @@ def secret_of(record: bytes | None) -> Secret | None:
         return Secret.decode(record)
     except (msgspec.MsgspecError, ValueError):
         # Not chained: the cause may quote the record.
-        raise Corruption("a secret's metadata does not parse: restore this node from its peers") from None
+        raise Corruption("a secret's metadata is corrupt: restore this node from its peers") from None
 
 
 async def load_to_change(ctx: HandlerContext, view: StorageView, *, deleted_ok: bool = False) -> Secret | None:
@@ -96,7 +96,7 @@ async def load_to_change(ctx: HandlerContext, view: StorageView, *, deleted_ok: 
         return None
     if not deleted_ok:
         raise FailedPrecondition(
-            "the secret is deleted and can still be recovered: recover it, purge it, or take another path",
+            "the secret is deleted and can still be recovered: recover it, purge it, or use another path",
             details=DELETED,
         )
     return found
@@ -137,7 +137,7 @@ def _settings_of(record: bytes | None) -> MountSettings:
     try:
         return MountSettings.decode(record)
     except (msgspec.MsgspecError, ValueError):
-        raise Corruption("a mount's settings do not parse: restore this node from its peers") from None
+        raise Corruption("a mount's configuration is corrupt: restore this node from its peers") from None
 
 
 async def _parse(content: Content) -> dict[str, Any]:
@@ -150,7 +150,7 @@ async def read_version(ctx: HandlerContext, view: StorageView, secret: Secret, n
         content = await read_content(ctx, view, secret, number)
         return await _parse(content)
     except ValueError:
-        raise Corruption("a version's data does not parse: restore this node from its peers") from None
+        raise Corruption("a version's data is corrupt: restore this node from its peers") from None
 
 
 async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> Content:
@@ -162,11 +162,11 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
     if record is not None and not secret.id:
         record = decode_plain(record).data
     if record is None:
-        raise Corruption("a version's data is missing although its metadata stands: restore this node from its peers")
+        raise Corruption("a version's data is missing although its metadata exists: restore this node from its peers")
     try:
         return Content(Form(version.form), await opened(ctx, version.key, record))
     except ValueError:
-        raise Corruption("a version's data has a form that this build does not read: upgrade the node") from None
+        raise Corruption("a version's data has an unsupported format: upgrade this node") from None
 
 
 async def read_as_stored(

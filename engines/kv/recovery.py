@@ -106,7 +106,7 @@ async def check_unprotected(view: StorageView) -> None:
     """Raise FailedPrecondition where nothing is removed for good before its time."""
     if (await read_settings(view)).purge_protection:
         raise FailedPrecondition(
-            "the mount has purge protection: nothing is removed for good before its recovery window is over",
+            "the mount has purge protection: nothing can be permanently removed until its recovery window has passed",
             details=PROTECTED,
         )
 

@@ -84,13 +84,13 @@ def statements_of(text: str) -> Sequence[Mapping[str, Any]]:
     try:
         found = json.loads(text)
     except (ValueError, RecursionError):
-        raise _malformed("is no JSON") from None
+        raise _malformed("must be valid JSON") from None
     if not isinstance(found, dict) or found.get("Version", _VERSIONS[1]) not in _VERSIONS:
-        raise _malformed(f"is an object with a Version of {' or '.join(_VERSIONS)}")
+        raise _malformed(f"must be an object with a Version of {' or '.join(_VERSIONS)}")
     statements = found.get("Statement")
     statements = [statements] if isinstance(statements, dict) else statements
     if not isinstance(statements, list) or not statements or not all(isinstance(one, dict) for one in statements):
-        raise _malformed("has one Statement or more")
+        raise _malformed("must have at least one Statement")
     for one in statements:
         _check(one)
     return statements
@@ -107,22 +107,24 @@ def new_statements_of(text: str) -> Sequence[Mapping[str, Any]]:
 
 def _check(statement: Mapping[str, Any]) -> None:
     if not statement.keys() <= _MEMBERS:
-        raise _malformed(f"may have in a statement: {', '.join(sorted(_MEMBERS))}. Conditions are not kept to")
+        raise _malformed(
+            f"supports only these statement elements: {', '.join(sorted(_MEMBERS))}. Conditions are not supported"
+        )
     if statement.get("Effect") not in ("Allow", "Deny"):
-        raise _malformed("says Allow or Deny as the Effect of each statement")
+        raise _malformed("must have an Effect of Allow or Deny in each statement")
     if ("Principal" in statement) == ("NotPrincipal" in statement) or ("Action" in statement) == (
         "NotAction" in statement
     ):
-        raise _malformed("says in each statement whom and which actions it is about")
+        raise _malformed("must name principals and actions in each statement")
     for member in ("Action", "NotAction", "Resource"):
         if member in statement and not _texts(statement[member]):
-            raise _malformed(f"has a text, or a list of texts, as {member}")
+            raise _malformed(f"must have a string or a list of strings as {member}")
     principal = statement.get("Principal", statement.get("NotPrincipal"))
     named = principal == "*" or (
         isinstance(principal, dict) and principal.keys() == {"AWS"} and _texts(principal["AWS"])
     )
     if not named:
-        raise _malformed('names principals as "*" or {"AWS": …}')
+        raise _malformed('must name principals as "*" or {"AWS": …}')
 
 
 def _check_denial(statement: Mapping[str, Any]) -> None:
@@ -130,11 +132,11 @@ def _check_denial(statement: Mapping[str, Any]) -> None:
     for principal in _principals(statement):
         kind, _, name = principal.rpartition(":")[2].partition("/")
         if not (principal == "*" or kind == "root" or principal.isdecimal() or (kind in ("user", "role") and name)):
-            raise _malformed("denies something to users, roles, accounts or everybody")
+            raise _malformed('can deny access only to users, roles, accounts or "*"')
     for pattern in _texts(statement.get("Action", [])):
         if not any(_is_like(action, pattern) for action in _ACTIONS.values()):
             known = ", ".join(sorted(set(_ACTIONS.values())))
-            raise _malformed(f'denies actions such as "{_SERVICE}GetSecretValue", of these: {known}')
+            raise _malformed(f'can deny only actions such as "{_SERVICE}GetSecretValue", from this list: {known}')
 
 
 def _malformed(what: str) -> InvalidArgument:

@@ -25,8 +25,8 @@ PUBLIC_POLICY = {"kind": "public_policy"}
 """The details of the refusal of a policy that allows everybody."""
 
 POLICY: Mapping[str, Field] = {
-    "policy": Text("The policy, JSON as AWS has it.", required=True, bytes_max=POLICY_BYTES_MAX),
-    "block_public": Boolean("Whether one that allows everybody is refused.", default=False),
+    "policy": Text("The policy document, in AWS's JSON format.", required=True, bytes_max=POLICY_BYTES_MAX),
+    "block_public": Boolean("Reject a policy that grants public access.", default=False),
 }
 
 
@@ -38,10 +38,12 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
     text = ctx.data["policy"]
     statements = new_statements_of(text)
     if ctx.data["block_public"] and any(map(is_public, statements)):
-        raise InvalidArgument("the policy allows everybody: name who may", field="policy", details=PUBLIC_POLICY)
+        raise InvalidArgument(
+            "the policy grants public access: name specific principals", field="policy", details=PUBLIC_POLICY
+        )
     if denies(statements, "PutResourcePolicy", ctx.caller):
         raise InvalidArgument(
-            "the policy would keep you from changing it again: leave yourself out",
+            "the policy would prevent you from changing it again: exclude yourself from its Deny statements",
             field="policy",
             details=MALFORMED_POLICY,
         )
@@ -78,32 +80,32 @@ async def validate_policy(ctx: HandlerContext, view: StorageView) -> Response:  
     except InvalidArgument as error:
         return Response(data={"errors": [{"check": "SYNTAX", "message": error.message}]})
     if any(map(is_public, statements)):
-        found.append({"check": "PUBLIC_ACCESS", "message": "the policy allows everybody: name who may"})
+        found.append({"check": "PUBLIC_ACCESS", "message": "the policy grants public access: name specific principals"})
     if denies(statements, "PutResourcePolicy", ctx.caller):
-        found.append({"check": "LOCKOUT", "message": "the policy would keep you from changing it again"})
+        found.append({"check": "LOCKOUT", "message": "the policy would prevent you from changing it again"})
     return Response(data={"errors": found})
 
 
-_PATH = {"path": "The path of the secret below the mount."}
+_PATH = {"path": "The path of the secret, relative to the mount."}
 
 RESOURCE_POLICY_PATHS: tuple[PathSpec, ...] = (
     PathSpec(
         "resource-policy/{path...}",
         {
             Operation.READ: OperationSpec(read_policy, "Read a secret's resource policy."),
-            Operation.UPDATE: OperationSpec(write_policy, "Put a resource policy on a secret.", POLICY),
-            Operation.DELETE: OperationSpec(delete_policy, "Take it away."),
+            Operation.UPDATE: OperationSpec(write_policy, "Attach a resource policy to a secret.", POLICY),
+            Operation.DELETE: OperationSpec(delete_policy, "Delete a secret's resource policy."),
         },
-        "A policy of AWS's form that goes with a secret. What it denies is refused.",
+        "The AWS-style resource policy of a secret. Its Deny statements are enforced.",
         captures=_PATH,
     ),
     PathSpec(
         "validate-resource-policy",
         {
             Operation.UPDATE: OperationSpec(
-                validate_policy, "Say what is wrong with one.", POLICY, in_turn=False, reads=True
+                validate_policy, "Validate a resource policy.", POLICY, in_turn=False, reads=True
             )
         },
-        "Looks at a resource policy. Nothing is stored.",
+        "Validates a resource policy without storing it.",
     ),
 )

@@ -138,7 +138,7 @@ class _Turn:
         secret = await self._secret()
         if secret.number_of(self._rotation.version_id) != secret.current:
             failed = msgspec.structs.replace(self._rotation, step=len(STEPS) - 1, due=self._now + PAUSE_S)
-            problem = f"the rotator ended without moving {CURRENT} to the new version"
+            problem = f"the rotator finished without moving {CURRENT} to the new version"
             return msgspec.structs.replace(failed, tries=failed.tries + 1, problem=problem)
         return self._done()
 
@@ -177,12 +177,12 @@ class _Turn:
         secret = await self._secret()
         number = secret.number_of(self._rotation.version_id)
         if number is None:
-            raise FailedPrecondition("the pending version is gone: cancel this rotation, and begin another")
+            raise FailedPrecondition("the pending version no longer exists: cancel this rotation and start another")
         if rotator.type in DATABASES:
             if self._now < self._rotation.rotated + LATE_S:  # a node that stood still may set the password before
                 return msgspec.structs.replace(self._rotation, due=self._rotation.rotated + LATE_S)
             if self._databases is None:
-                raise FailedPrecondition("this node was built without databases")
+                raise FailedPrecondition("this node was installed without database support")
             new, current = await self._content(secret, number), await self._value(secret, CURRENT)
             admin = await self._admin(rotator) if rotator.admin else None
             await set_password(self._databases, rotator, new, current, admin, Deadline(STEP_S))
@@ -196,7 +196,9 @@ class _Turn:
     async def _admin(self, rotator: Rotator) -> dict[str, Any]:
         secret = secret_of(await self._view.get(f"meta/{rotator.admin}"))
         if secret is None or not secret.current or not secret.readable(secret.current, self._context.now):
-            raise FailedPrecondition("the administrator's secret, which the rotator names, is not there")
+            raise FailedPrecondition(
+                "the administrator's secret (the rotator's admin parameter) does not exist or cannot be read"
+            )
         return await self._content(secret, secret.current)
 
     async def _value(self, secret: Secret, label: str) -> dict[str, Any]:
@@ -211,7 +213,7 @@ class _Turn:
             raise FailedPrecondition("a version that the rotation reads is disabled: enable it, or write a new one")
         stored = await self._view.get(body_of(secret, number))
         if stored is None:
-            raise FailedPrecondition("the secret has no such value")
+            raise FailedPrecondition("the data of a version that the rotation reads is missing")
         return Content(Form(secret.versions[number].form), stored).as_object()
 
     def _store(self, secret: Secret) -> None:
@@ -221,7 +223,7 @@ class _Turn:
 def _check_plain(key: str) -> None:
     """Raise FailedPrecondition for what is encrypted under a transit key, which nobody asks for here."""
     if key:
-        raise FailedPrecondition("the secret is encrypted under a transit key: have a function rotate it")
+        raise FailedPrecondition("the secret is encrypted with a transit key: use a rotator of type http")
 
 
 def _call(rotator: Rotator, event: dict[str, str], until: Deadline) -> None:

@@ -43,13 +43,21 @@ _CRON = re.compile(r"cron\((?P<fields>[^()]+)\)")
 _WEEKDAY = re.compile(r"(?<![#A-Z])[1-7](?=[-,L#]|$)")
 
 ROTATION: Mapping[str, Field] = {
-    "rotator": Text("The name of the rotator, or an ARN that ends with it.", default=None, bytes_max=2048),
-    "after_days": Integer("How many days after a rotation the next one is.", minimum=1, maximum=1000),
-    "schedule": Text('Or when: "rate(10 days)", or "cron(0 8 ? * SAT *)" in UTC.', default=None, bytes_max=256),
-    "window_hours": Integer("How long after that moment it may still begin.", minimum=1, maximum=24),
-    "immediately": Boolean("Whether to begin one now.", default=True),
-    "version_id": Text("The id of the version that this makes.", bytes_max=64),
-    "known_as": Text("What the rotator is to call the secret; its path where this is not sent.", bytes_max=2048),
+    "rotator": Text("The name of the rotator, or an ARN that ends with that name.", default=None, bytes_max=2048),
+    "after_days": Integer("The number of days between rotations.", minimum=1, maximum=1000),
+    "schedule": Text(
+        'The rotation schedule, instead of after_days: "rate(10 days)", or "cron(0 8 ? * SAT *)" in UTC.',
+        default=None,
+        bytes_max=256,
+    ),
+    "window_hours": Integer(
+        "How many hours after the scheduled time a rotation may still start.", minimum=1, maximum=24
+    ),
+    "immediately": Boolean("Start a rotation now.", default=True),
+    "version_id": Text("The id of the version that this rotation creates.", bytes_max=64),
+    "known_as": Text(
+        "The identifier of the secret that is sent to the rotator. Defaults to the secret's path.", bytes_max=2048
+    ),
 }
 
 
@@ -152,7 +160,8 @@ def begun(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
     labels = secret.labels()
     if secret.promised or labels.get(PENDING) not in (None, labels.get(CURRENT)):
         raise FailedPrecondition(
-            f"a rotation before is not finished, and will be tried again: see it, or take {PENDING} off its version",
+            f"a previous rotation is not finished and will be retried: check its status, or remove {PENDING}"
+            " from its version",
             details=UNFINISHED,
         )
     return {"version_id": version_id, "step": 0, "tries": 0, "problem": "", "due": at_once(now)}
@@ -184,7 +193,7 @@ def _set_up(ctx: HandlerContext, before: Rotation | None) -> Rotation:
             since=ctx.now.timestamp(),
         )
         if after.schedule and after.rotation_period and after.rotation_period < HOURS_MIN * HOUR_S:
-            raise InvalidArgument(f"a secret is rotated every {HOURS_MIN} hours at most", field="schedule")
+            raise InvalidArgument(f"the rotation interval must be at least {HOURS_MIN} hours", field="schedule")
         if not after.rotation_period:
             schedule.check(after.rotation_schedule)
     return msgspec.structs.replace(after, enabled=True)

@@ -25,14 +25,22 @@ DATABASES: Mapping[str, str] = {"postgresql": "postgresql-database-plugin", "mar
 NO_ROTATOR = {"kind": "no_rotator"}
 
 ROTATOR: Mapping[str, Field] = {
-    "type": Text("What it does.", choices=(PASSWORD, HTTP, *DATABASES), required=True),
-    "url": Text("Of type http: where each step is sent, as to a function of AWS Lambda.", bytes_max=2048),
-    "ca": Text("Of type http: the authority of that server, in PEM.", bytes_max=65_536),
-    "authorization": Text("Of type http: sent as the header Authorization.", bytes_max=4096, secret=True),
-    "hosts": Texts('Of a database: the hosts that secrets may name, such as "db-*.example.org".'),
-    "connection_url": Text("Of a database: how it is reached, as its engine has it.", bytes_max=2048),
-    "admin": Text("Of a database: the path of its administrator's secret, for users that alternate.", bytes_max=1024),
-    "exclude_characters": Text("What new passwords do not hold.", bytes_max=1024),
+    "type": Text("The type of the rotator.", choices=(PASSWORD, HTTP, *DATABASES), required=True),
+    "url": Text(
+        "For type http: the URL that receives each rotation step, as an AWS Lambda rotation function would.",
+        bytes_max=2048,
+    ),
+    "ca": Text("For type http: the CA certificate of the server, in PEM.", bytes_max=65_536),
+    "authorization": Text("For type http: the value of the Authorization header.", bytes_max=4096, secret=True),
+    "hosts": Texts('For database types: the hosts that secrets may name, such as "db-*.example.org".'),
+    "connection_url": Text(
+        "For database types: the connection URL, in the format of the database engine.", bytes_max=2048
+    ),
+    "admin": Text(
+        "For database types: the path of the administrator's secret, for rotation with alternating users.",
+        bytes_max=1024,
+    ),
+    "exclude_characters": Text("Characters to exclude from new passwords.", bytes_max=1024),
 }
 
 
@@ -60,7 +68,9 @@ async def write_rotator(ctx: HandlerContext, view: StorageView) -> Response:
         check_url(rotator.url, "url")
         trust_of(rotator.ca, "ca")
     if rotator.type in DATABASES and not rotator.hosts and "{{host}}" in (rotator.connection_url or "{{host}}"):
-        raise InvalidArgument("say which hosts secrets may name: nodes connect to them", field="hosts")
+        raise InvalidArgument(
+            "hosts is required: list the hosts that secrets may name, because nodes connect to them", field="hosts"
+        )
     save(view, f"{FOLDER}/{ctx.fields['name']}", rotator)
     return Response()
 
@@ -69,7 +79,7 @@ async def read_rotator(ctx: HandlerContext, view: StorageView) -> Response:
     """Show one, without what it authorizes itself with."""
     found = await find(view, f"{FOLDER}/{ctx.fields['name']}", Rotator)
     if found is None:
-        raise NotFound("there is no rotator of this name")
+        raise NotFound("no rotator with this name exists")
     shown: dict[str, Any] = msgspec.to_builtins(found)
     return Response(data={name: shown[name] for name in ROTATOR if name != "authorization"})
 
@@ -92,7 +102,7 @@ async def find_rotator(view: StorageView, name: str) -> Rotator:
     found = await find(view, f"{FOLDER}/{short}", Rotator) if short and "/" not in short else None
     if found is None:
         raise InvalidArgument(
-            "there is no rotator of this name: an operator sets one up at rotators/<name>",
+            "no rotator with this name exists: an operator can create it at rotators/<name>",
             field="rotator",
             details=NO_ROTATOR,
         )

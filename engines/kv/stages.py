@@ -39,7 +39,7 @@ def moved(labels: Mapping[str, int], wanted: Iterable[str], number: int) -> dict
     if before is not None and after[CURRENT] != before:
         after[PREVIOUS] = before
     if len(after) > STAGES_MAX:
-        raise InvalidArgument(f"a secret may have {STAGES_MAX} stage labels: take one away first", field="stages")
+        raise InvalidArgument(f"a secret can have at most {STAGES_MAX} stage labels: remove one first", field="stages")
     return after
 
 
@@ -49,15 +49,15 @@ def moved_by_hand(labels: Mapping[str, int], label: str, to: int | None, away_fr
     Raises InvalidArgument when `away_from` is not where the label stands: whoever moves one says where from."""
     stands_at = labels.get(label)
     if away_from is not None and away_from != stands_at:
-        raise InvalidArgument("the stage label is not on the version that it is to be taken from", field="remove_from")
+        raise InvalidArgument("the stage label is not attached to the version in remove_from", field="remove_from")
     if to is None and away_from is None:
-        raise InvalidArgument("say to which version the stage label goes, or from which it is taken", field="move_to")
+        raise InvalidArgument("send move_to, remove_from, or both", field="move_to")
     if to is None:
         if label == CURRENT:
-            raise InvalidArgument(f"{CURRENT} cannot be taken away, only moved: say where to", field="move_to")
+            raise InvalidArgument(f"{CURRENT} cannot be removed, only moved: send move_to", field="move_to")
         return {name: number for name, number in labels.items() if name != label}
     if stands_at not in (None, to, away_from):
         raise InvalidArgument(
-            "the stage label is on another version: say in remove_from which one it is taken from", field="remove_from"
+            "the stage label is attached to another version: name that version in remove_from", field="remove_from"
         )
     return moved(labels, [label], to)

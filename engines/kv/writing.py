@@ -119,7 +119,9 @@ def attributes_of(data: Mapping[str, Any], before: Attributes = NOTHING_SAID) ->
 async def _again(ctx: HandlerContext, view: StorageView, secret: Secret, number: int, content: Content) -> Response:
     """The answer to a write under the id of a version that is there. Raises AlreadyExists for other data."""
     if not secret.readable(number, ctx.now) or await read_content(ctx, view, secret, number) != content:
-        raise AlreadyExists("a version of this id has other data: send a new id with new data", details=SAME_ID)
+        raise AlreadyExists(
+            "a version with this id already exists with different data: use a new id for new data", details=SAME_ID
+        )
     return _written(ctx, secret, number)
 
 
@@ -127,8 +129,8 @@ async def _check_may_change_metadata(ctx: HandlerContext, secret: Secret | None)
     operation = Operation.CREATE if secret is None else Operation.UPDATE
     if not await ctx.allows(operation, f"metadata/{ctx.fields['path']}"):
         raise PermissionDenied(
-            "permission denied: the token's policies allow to write this secret's data, and not its metadata, which"
-            " settings and tags are"
+            "permission denied: writing settings or tags requires write access to the secret's metadata, not"
+            " only to its data"
         )
 
 

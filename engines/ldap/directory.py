@@ -87,7 +87,10 @@ def _found(connection: Any, config: Config, username: str) -> str:
     entries = [one["dn"] for one in connection.response or () if one.get("type") == "searchResEntry"]
     if len(entries) != 1:
         raise NothingDone(
-            FailedPrecondition("the directory has no one account of this name: see userdn and userattr, or say its dn")
+            FailedPrecondition(
+                "the directory does not have exactly one account with this name: check userdn and userattr, or"
+                " send its dn"
+            )
         )
     return str(entries[0])
 
@@ -100,9 +103,11 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
         from ldap3.core import exceptions
     except ImportError:
         raise NothingDone(
-            FailedPrecondition("this node lacks ldap3: pip install 'holdfast-secrets[ldap]' on every node")
+            FailedPrecondition(
+                "ldap3 is not installed on this node: run pip install 'holdfast-secrets[ldap]' on every node"
+            )
         ) from None
-    failure: HoldfastError = Unavailable("there is no directory to ask")
+    failure: HoldfastError = Unavailable("no directory URL is configured")
     for url in config.urls():
         for password in config.passwords:
             left_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
@@ -116,12 +121,13 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
                 connection.bind()
             except exceptions.LDAPInvalidCredentialsResult:
                 _close(connection)
-                failure = FailedPrecondition("the directory does not take binddn with bindpass: see config")
+                failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
                 continue
             except (exceptions.LDAPException, OSError) as error:
                 _close(connection)
                 failure = Unavailable(
-                    f"the directory cannot be asked ({describe_failure(error)}): see url, and that it runs"
+                    f"the directory cannot be reached ({describe_failure(error)}): check url and that the"
+                    " server is running"
                 )
                 break
             try:
@@ -145,7 +151,9 @@ class _Refused(NothingDone):
 
     def __init__(self, code: str) -> None:
         super().__init__(
-            FailedPrecondition(f"the directory refuses this ({code}): see the role, and what binddn may do")
+            FailedPrecondition(
+                f"the directory rejected the operation ({code}): check the role and the permissions of binddn"
+            )
         )
         self.code = code
 
@@ -160,4 +168,4 @@ def _explained() -> Iterator[None]:
         code = str(error.description or "")
         raise _Refused(code if code.isalnum() else "an unknown result") from None
     except (exceptions.LDAPException, OSError) as error:
-        raise Unavailable(f"the directory did not answer ({type(error).__name__}): see that it works") from None
+        raise Unavailable(f"the directory did not respond ({type(error).__name__}): check that it is healthy") from None

@@ -44,40 +44,54 @@ from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound
 TEMPLATE = "v_{{.DisplayName}}_{{.RoleName}}_{{random 10}}_{{unix_time}}"
 """Vault's."""
 
-_STAYS = "deletion_ldif does not delete every dn that creation_ldif adds: those stay when their lease ends"
+_STAYS = (
+    "deletion_ldif does not delete every dn that creation_ldif adds: those entries remain after their lease expires"
+)
 
-_NAME = "The role's name, of one segment or more."
+_NAME = "The name of the role. It may contain slashes."
 
 _CONFIG: Mapping[str, Field] = {
-    "url": Text("ldaps://HOST, or ldap://HOST with starttls; several, separated by commas, are tried in turn."),
-    "binddn": Text("Whom the engine logs in as."),
-    "bindpass": Text("Their password. It is never shown.", secret=True),
-    "userdn": Text("Below which accounts are looked for."),
+    "url": Text("ldaps://HOST, or ldap://HOST with starttls. Several comma-separated URLs are tried in order."),
+    "binddn": Text("The DN that the engine binds as."),
+    "bindpass": Text("The password of binddn. It is never returned.", secret=True),
+    "userdn": Text("The base DN for account searches."),
     "userattr": Text(
-        "The attribute that is an account's name; cn, or userPrincipalName in Active Directory.",
+        "The attribute that holds an account's name: cn, or userPrincipalName in Active Directory.",
         pattern="[A-Za-z][A-Za-z0-9-]*",
         rule="an attribute",
     ),
-    "upndomain": Text("The domain that stands behind names, as NAME@DOMAIN."),
-    "schema": Text("The kind of directory.", choices=SCHEMAS),
-    "starttls": Boolean("Whether a connection to ldap:// is encrypted before anything is said.", default=False),
-    "insecure_tls": Boolean("Must be false: whoever is between would learn every password.", default=False),
-    "certificate": Text("Whom to trust, in PEM; the system's authorities when empty.", bytes_max=64 * 1024),
-    "request_timeout": Duration("How long to wait for the directory; 10 s at most.", default=10),
-    "connection_timeout": Duration("Taken for Vault's clients: request_timeout counts."),
-    "password_policy": Text("The password policy for all passwords."),
-    "length": Integer("How long passwords are.", maximum=256, deprecated="password_policy", default=0),
+    "upndomain": Text("The domain of user principal names, as in NAME@DOMAIN."),
+    "schema": Text("The LDAP schema of the directory.", choices=SCHEMAS),
+    "starttls": Boolean("Encrypt ldap:// connections with StartTLS.", default=False),
+    "insecure_tls": Boolean("Must be false: a man-in-the-middle would learn every password.", default=False),
+    "certificate": Text(
+        "The CA certificates to trust, in PEM. If empty, the system's CAs are used.", bytes_max=64 * 1024
+    ),
+    "request_timeout": Duration("The timeout of a request to the directory: at most 10 seconds.", default=10),
+    "connection_timeout": Duration("Accepted for compatibility with Vault: request_timeout applies instead."),
+    "password_policy": Text("The password policy for generated passwords."),
+    "length": Integer("The length of generated passwords.", maximum=256, deprecated="password_policy", default=0),
     "skip_static_role_import_rotation": Boolean(
-        "Whether static roles leave the password as it is until it is due.", default=False
+        "By default, do not rotate the password when a static role is created, but only when it is first due.",
+        default=False,
     ),
 }
 _ROLE: Mapping[str, Field] = {
-    "creation_ldif": Text("What makes {{.Username}} with {{.Password}}.", bytes_max=16 * 1024, required=True),
-    "deletion_ldif": Text("What removes {{.Username}}.", bytes_max=4 * 1024, required=True),
-    "rollback_ldif": Text("What cleans up first when making {{.Username}} fails halfway.", bytes_max=4 * 1024),
-    "username_template": Text("What the names of accounts are made of.", bytes_max=2048),
-    "default_ttl": Duration("How long an account lives.", default=0),
-    "max_ttl": Duration("How long it may be renewed.", default=0),
+    "creation_ldif": Text(
+        "The LDIF template that creates the account {{.Username}} with {{.Password}}.",
+        bytes_max=16 * 1024,
+        required=True,
+    ),
+    "deletion_ldif": Text(
+        "The LDIF template that deletes the account {{.Username}}.", bytes_max=4 * 1024, required=True
+    ),
+    "rollback_ldif": Text(
+        "The LDIF template that runs first to clean up if the creation of {{.Username}} fails partway.",
+        bytes_max=4 * 1024,
+    ),
+    "username_template": Text("The template for the names of dynamic accounts.", bytes_max=2048),
+    "default_ttl": Duration("The default TTL of an account's lease.", default=0),
+    "max_ttl": Duration("The maximum TTL of an account's lease, including renewals.", default=0),
 }
 
 
@@ -85,7 +99,7 @@ class LdapEngine:
     """Stateless: everything is in the view. directory: the directories."""
 
     type = "ldap"
-    help = "Accounts of a directory that end with their lease, and passwords that are changed, as with Vault's engine."
+    help = "Dynamic LDAP accounts and password rotation, compatible with Vault's LDAP engine."
     period_s = 10
 
     def __init__(self, directory: Directory | None = None) -> None:
@@ -102,27 +116,35 @@ class LdapEngine:
             PathSpec(
                 "config",
                 {
-                    Operation.READ: OperationSpec(self.read_config, "Read it, without its password."),
+                    Operation.READ: OperationSpec(self.read_config, "Read the configuration, without the password."),
                     Operation.UPDATE: OperationSpec(
-                        self.write_config, "Write it, or change what is sent.", changes(_CONFIG)
+                        self.write_config,
+                        "Create or update the configuration. Omitted parameters keep their values.",
+                        changes(_CONFIG),
                     ),
-                    Operation.DELETE: OperationSpec(self.delete_config, "Delete it."),
+                    Operation.DELETE: OperationSpec(self.delete_config, "Delete the configuration."),
                 },
-                "The directory.",
+                "The connection to the directory.",
             ),
             PathSpec(
                 "rotate-root",
-                {Operation.UPDATE: OperationSpec(self.rotate_root, "Change it to one that nobody is shown.")},
-                "The password that the engine logs in with.",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.rotate_root, "Rotate the password. The new password is never returned."
+                    )
+                },
+                "Rotates the password of binddn.",
             ),
             *self._roles.record_paths(
-                OperationSpec(self.write_role, "Write it, or change what is sent.", changes(_ROLE)),
-                "How accounts are made.",
+                OperationSpec(
+                    self.write_role, "Create or update the role. Omitted parameters keep their values.", changes(_ROLE)
+                ),
+                "A role: how dynamic accounts are created.",
             ),
             PathSpec(
                 "creds/{name...}",
-                {Operation.READ: OperationSpec(self.creds, "Have one made.", writes=True, in_turn=False)},
-                "Accounts of the directory.",
+                {Operation.READ: OperationSpec(self.creds, "Create a dynamic account.", writes=True, in_turn=False)},
+                "Generates dynamic LDAP credentials.",
                 captures=self._roles.captures,
             ),
             *self._static.paths(),
@@ -135,7 +157,7 @@ class LdapEngine:
         """Without its password, as Vault shows it."""
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         if config is None:
-            raise NotFound("there is no configuration")
+            raise NotFound("the engine is not configured")
         shown = {name: getattr(config, name) for name in _CONFIG if hasattr(config, name)}
         return Response(data={**shown, "userattr": config.attribute})
 
@@ -152,7 +174,9 @@ class LdapEngine:
             if not value:
                 raise InvalidArgument(f"{needed} is missing", field=needed)
         if ctx.data["insecure_tls"]:
-            raise InvalidArgument("insecure_tls must be false: give a certificate instead", field="insecure_tls")
+            raise InvalidArgument(
+                "insecure_tls must be false: set certificate to the directory's CA instead", field="insecure_tls"
+            )
         config = Config(**{**sent, "schema": sent["schema"] or SCHEMAS[0]}, password=password)
         if before is not None and same:  # it may be what holds
             config = msgspec.structs.replace(config, next_password=before.next_password)

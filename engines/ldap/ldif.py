@@ -65,7 +65,7 @@ def parse(text: str, member: str) -> tuple[Entry, ...]:
     """The entries of an LDIF. Raises InvalidArgument naming the member."""
     entries = tuple(_entry(lines, member) for lines in _blocks(text, member))
     if not entries:
-        _refuse(member, "holds no entry")
+        _refuse(member, "contains no entry")
     return entries
 
 
@@ -84,7 +84,7 @@ def filled(entries: Sequence[Entry], facts: usernames.Facts, member: str) -> tup
     and be seen by everybody; nor what is another each time, since nobody would find the entry again."""
 
     def refuse_random(_: int) -> NoReturn:
-        _refuse(member, "has something random in a dn, and nobody would find the entry again: take {{.Username}}")
+        _refuse(member, "has a random value in a dn, so the entry could not be found again: use {{.Username}}")
 
     lasting = {name: fact for name, fact in facts.more.items() if name != PASSWORD and not name.startswith(EXPIRATION)}
     for_dn = replace(facts, more=lasting, random_bytes=refuse_random)
@@ -94,7 +94,7 @@ def filled(entries: Sequence[Entry], facts: usernames.Facts, member: str) -> tup
         try:
             return base64.b64decode(text, validate=True) if of.encoded else text.encode()
         except (binascii.Error, ValueError):
-            _refuse(member, "has a value that is said to be base64 and is none")
+            _refuse(member, "has a base64 value that is not valid base64")
 
     return tuple(
         Step(
@@ -122,7 +122,7 @@ def _blocks(text: str, member: str) -> Iterator[list[tuple[str, Value]]]:
             if line.strip() == "-":
                 lines.append(("-", Value("", encoded=False)))
             elif found is None or found["kind"] == "<":
-                _refuse(member, "has a line that is no `attribute: value`")
+                _refuse(member, "has a line that is not of the form `attribute: value`")
             elif found["name"].lower() != "version":
                 lines.append((found["name"], Value(found["value"], found["kind"] == ":")))
         if lines:
@@ -145,7 +145,7 @@ def _entry(lines: list[tuple[str, Value]], member: str) -> Entry:
         return Entry(dn, how, tuple(Change("add", name, tuple(of)) for name, of in values.items()))
     if how == "modify" and rest:
         return Entry(dn, how, tuple(_changes(deque(rest), member)))
-    return _refuse(member, "has an entry that does nothing, or whose changetype is none of add, modify and delete")
+    return _refuse(member, "has an entry that is empty, or whose changetype is not add, modify or delete")
 
 
 def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
@@ -156,12 +156,12 @@ def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
         while lines and lines[0][0] != "-":
             name, value = lines.popleft()
             if name.lower() != announced:
-                _refuse(member, "changes an attribute that it did not announce")
+                _refuse(member, "changes an attribute other than the one that its operation line names")
             values.append(value)
         if lines:
             lines.popleft()
         if how.lower() not in _HOW:
-            _refuse(member, f"has a change that is none of {', '.join(_HOW)}")
+            _refuse(member, f"has a modify operation other than {', '.join(_HOW)}")
         yield Change(how.lower(), attribute.template.strip(), tuple(values))
 
 

@@ -45,14 +45,18 @@ from holdfast.engines.ldap.records import (
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
 _MEMBERS: Mapping[str, Field] = {
-    "service_account_names": Texts("The accounts. They have to be there.", default=None, count_max=100),
-    "ttl": Duration("How long one is lent; a day."),
-    "max_ttl": Duration("How long that may be renewed; a day."),
-    "disable_check_in_enforcement": Boolean("Whether anybody may give back what another borrowed.", default=None),
+    "service_account_names": Texts(
+        "The existing service accounts that can be checked out.", default=None, count_max=100
+    ),
+    "ttl": Duration("The TTL of a check-out. Defaults to one day."),
+    "max_ttl": Duration("The maximum TTL of a check-out, including renewals. Defaults to one day."),
+    "disable_check_in_enforcement": Boolean(
+        "Allow checking in an account that another client checked out.", default=None
+    ),
 }
-_OUT: Mapping[str, Field] = {"ttl": Duration("How long it is lent, where that is shorter.", default=0)}
+_OUT: Mapping[str, Field] = {"ttl": Duration("The TTL of this check-out, if shorter than the library's.", default=0)}
 _IN: Mapping[str, Field] = {
-    "service_account_names": Texts("The accounts that are given back; the only one that was borrowed.", count_max=100)
+    "service_account_names": Texts("The accounts to check in. Optional if only one is checked out.", count_max=100)
 }
 
 
@@ -68,33 +72,35 @@ class Libraries(Folder[Library]):
         """Their part of the engine's."""
         return (
             *self.record_paths(
-                OperationSpec(self.write, "Make it, or change what is sent.", _MEMBERS),
-                "Accounts that are lent.",
+                OperationSpec(
+                    self.write, "Create or update the library. Omitted parameters keep their values.", _MEMBERS
+                ),
+                "A library: a set of service accounts that can be checked out.",
                 several="The libraries.",
-                deletion="Delete it, when all accounts are there.",
+                deletion="Delete the library. All its accounts must be checked in.",
             ),
             PathSpec(
                 "library/{name}/status",
-                {Operation.READ: OperationSpec(self.status, "Read who has which.")},
-                "Which accounts are there.",
+                {Operation.READ: OperationSpec(self.status, "Read which accounts are checked out, and by whom.")},
+                "The check-out status of a library's accounts.",
                 captures=self.captures,
             ),
             PathSpec(
                 "library/{name}/check-out",
-                {Operation.UPDATE: OperationSpec(self.check_out, "Borrow one.", _OUT, writes=True)},
-                "Lends an account.",
+                {Operation.UPDATE: OperationSpec(self.check_out, "Check out an account.", _OUT, writes=True)},
+                "Checks out an account.",
                 captures=self.captures,
             ),
             PathSpec(
                 "library/{name}/check-in",
-                {Operation.UPDATE: OperationSpec(self.check_in, "Give back what you borrowed.", _IN)},
-                "Takes accounts back.",
+                {Operation.UPDATE: OperationSpec(self.check_in, "Check in accounts that you checked out.", _IN)},
+                "Checks in accounts.",
                 captures=self.captures,
             ),
             PathSpec(
                 "library/manage/{name}/check-in",
-                {Operation.UPDATE: OperationSpec(self.check_in, "Take back what anybody borrowed.", _IN)},
-                "Takes accounts back from whoever has them.",
+                {Operation.UPDATE: OperationSpec(self.check_in, "Check in accounts that any client checked out.", _IN)},
+                "Forces the check-in of accounts.",
                 captures=self.captures,
             ),
         )
@@ -108,7 +114,7 @@ class Libraries(Folder[Library]):
             raise InvalidArgument("service_account_names is missing", field="service_account_names")
         after = Library(**sent) if before is None else msgspec.structs.replace(before, **sent)
         if not 0 < after.ttl <= after.max_ttl:
-            raise InvalidArgument("ttl must be above 0 and not longer than max_ttl", field="ttl")
+            raise InvalidArgument("ttl must be greater than 0 and not longer than max_ttl", field="ttl")
         accounts = after.service_account_names
         gone = [one for one in before.service_account_names if one not in accounts] if before else []
         await self._release(view, gone)
@@ -127,7 +133,9 @@ class Libraries(Folder[Library]):
     async def _release(self, view: StorageView, accounts: Sequence[str]) -> None:
         for account in accounts:
             if await find(view, of_account(LENT, account), Lent) is not None:
-                raise FailedPrecondition("an account is lent: have it back first, by library/manage/<name>/check-in")
+                raise FailedPrecondition(
+                    "an account is checked out: check it in first at library/manage/<name>/check-in"
+                )
             leave(view, account.casefold())
 
     async def status(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -147,7 +155,7 @@ class Libraries(Folder[Library]):
             if await find(view, path, Lent) is None:
                 break
         else:
-            raise InvalidArgument("no account is there: try again when one is given back")
+            raise InvalidArgument("no account is available: retry after one is checked in")
         lent = Lent(
             id=ctx.random_bytes(12).hex(),
             library=ctx.fields["name"],
@@ -189,13 +197,15 @@ class Libraries(Folder[Library]):
                 continue
             if not lent.given and ctx.now.timestamp() < lent.since + LATE_S:
                 if named:
-                    raise FailedPrecondition("an account is being lent at this moment: try again in a minute")
+                    raise FailedPrecondition("a check-out of an account is in progress: retry in a minute")
             elif anybody or _borrowed(ctx, lent):
                 back[account] = lent
             elif named:
-                raise PermissionDenied("somebody else borrowed this account: they can give it back")
+                raise PermissionDenied("another client checked out this account, and only that client can check it in")
         if len(back) > 1 and not named:
-            raise InvalidArgument("several are borrowed: name those to give back", field="service_account_names")
+            raise InvalidArgument(
+                "several accounts are checked out: list those to check in", field="service_account_names"
+            )
         if not back:
             return Response(data={"check_ins": []})
         passwords = {account: await new_password(ctx, config) for account in back}

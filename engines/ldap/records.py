@@ -119,7 +119,7 @@ async def load_config(view: StorageView) -> Config:
     """The directory. Raises FailedPrecondition."""
     config = await find(view, f"{CONFIG}/{ROOT}", Config)
     if config is None:
-        raise FailedPrecondition("there is no directory: write url, binddn and bindpass to config")
+        raise FailedPrecondition("no directory is configured: write url, binddn and bindpass to config")
     return config
 
 

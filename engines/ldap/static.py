@@ -31,10 +31,12 @@ from holdfast.engines.ldap.records import (
 )
 
 _MEMBERS: Mapping[str, Field] = {
-    "username": Text("The account. It has to be there, and stays the same.", default=None),
-    "dn": Text("Its entry, where it is not to be looked for by its name.", default=None),
-    "rotation_period": Duration("After how long the password is changed: 5 seconds or more."),
-    "skip_import_rotation": Boolean("Whether the password stays as it is until it is due.", default=None),
+    "username": Text("The name of an existing account. Cannot be changed later.", default=None),
+    "dn": Text("The DN of the account. If omitted, the account is searched for by username.", default=None),
+    "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),
+    "skip_import_rotation": Boolean(
+        "Do not rotate the password when the role is created, but only when it is first due.", default=None
+    ),
 }
 
 
@@ -50,20 +52,22 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         """Their part of the engine's."""
         return (
             *self.record_paths(
-                OperationSpec(self.write, "Make it, or change what is sent.", _MEMBERS),
-                "An account whose password is changed by time.",
-                deletion="Delete it. The account stays.",
+                OperationSpec(
+                    self.write, "Create or update the static role. Omitted parameters keep their values.", _MEMBERS
+                ),
+                "A static role: an existing account whose password is rotated periodically.",
+                deletion="Delete the static role, but not the account.",
             ),
             PathSpec(
                 "static-cred/{name...}",
-                {Operation.READ: OperationSpec(self.creds, "Read it.")},
-                "The password of such an account.",
+                {Operation.READ: OperationSpec(self.creds, "Read the current credentials.")},
+                "The credentials of a static role.",
                 captures=self.captures,
             ),
             PathSpec(
                 "rotate-role/{name...}",
-                {Operation.UPDATE: OperationSpec(self.rotate, "Change it now.")},
-                "Changes such a password.",
+                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the password now.")},
+                "Rotates the password of a static role.",
                 captures=self.captures,
             ),
         )

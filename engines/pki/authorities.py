@@ -21,30 +21,30 @@ INTERNAL, EXPORTED, EXISTING = "internal", "exported", "existing"
 
 _KEY: Mapping[str, Field] = {
     "key_type": Text("The type of the new key.", choices=keys.KEY_TYPES, default="rsa"),
-    "key_bits": Integer("Its size; the usual one when 0.", default=0, maximum=8192),
-    "key_name": Text("What the key is called."),
-    "key_ref": Text("For the kind `existing`: the key, by id or name.", default="default"),
-    "signature_bits": Integer("The size of the hash that is signed.", default=0),
-    "use_pss": flag("Whether an RSA key signs with PSS."),
+    "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", default=0, maximum=8192),
+    "key_name": Text("The name of the new key."),
+    "key_ref": Text("The id or name of the key to use if the path ends in `existing`.", default="default"),
+    "signature_bits": Integer("The size of the signature's hash in bits. 0 selects it automatically.", default=0),
+    "use_pss": flag("Sign with PSS padding if the key is an RSA key."),
 }
 _LIMITS: Mapping[str, Field] = {
     "max_path_length": Integer(
-        "How many authorities may follow below it; -1 for any number.", minimum=-1, maximum=100, default=-1
+        "The maximum number of intermediate CAs below this CA. -1 means no limit.", minimum=-1, maximum=100, default=-1
     ),
-    "permitted_dns_domains": Texts("The only domains below which it may sign."),
-    "not_before_duration": Duration("How long before now it begins.", default=30),
+    "permitted_dns_domains": Texts("Name constraint: the DNS domains for which the CA may issue certificates."),
+    "not_before_duration": Duration("How far to backdate the certificate's notBefore.", default=30),
 }
 REQUEST: Mapping[str, Field] = {
     **names.MEMBERS, **SUBJECT, **_KEY, **FORMAT,
-    "add_basic_constraints": flag("Whether the request says that it is for an authority."),
+    "add_basic_constraints": flag("Add a basic constraints extension with CA:true to the CSR."),
 }  # fmt: skip
 ROOT: Mapping[str, Field] = {
     **names.MEMBERS, **SUBJECT, **_KEY, **FORMAT, **VALID, **_LIMITS,
-    "issuer_name": Text("What the issuer is called."),
+    "issuer_name": Text("The name of the new issuer."),
 }  # fmt: skip
 INTERMEDIATE: Mapping[str, Field] = {
     "csr": CSR, "issuer_ref": ISSUER, **names.MEMBERS, **SUBJECT, **FORMAT, **VALID, **_LIMITS,
-    "use_csr_values": Boolean("Whether subject and names are those of the request.", default=False),
+    "use_csr_values": Boolean("Take the subject and the alternative names from the CSR.", default=False),
     "signature_bits": _KEY["signature_bits"],
     "use_pss": _KEY["use_pss"],
 }  # fmt: skip
@@ -109,12 +109,12 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     ends, last = _ends(ctx, warnings), int(own.not_valid_after_utc.timestamp())
     if ends > last:
         ends = last
-        warnings.append("the certificate ends with its issuer, sooner than was asked for")
+        warnings.append("the certificate's validity was shortened so that it expires with its issuer")
     subject = _subject(data)
     if not subject.common_name:
         subject = msgspec.structs.replace(subject, common_name=names.common_name_of(request))
     if not (subject.common_name or subject.organization or data["use_csr_values"]):
-        raise InvalidArgument("common_name is missing: an authority needs a name", field="common_name")
+        raise InvalidArgument("common_name is missing: a CA needs a name", field="common_name")
     plan = Plan(
         public=keys.public_der(public), authority=True, serial=records.new_serial(ctx),
         request=forms.request_der(request) if data["use_csr_values"] else b"",
@@ -158,7 +158,7 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
         return key_id, key.private
     if kind not in (INTERNAL, EXPORTED):
         raise InvalidArgument(
-            "the last part of the path says where the key is to be: internal, exported (and shown once) or existing"
+            "the path must end in internal, exported (which returns the private key once) or existing"
         )
     key_type = data["key_type"] or keys.USUAL
     private = await ctx.compute(keys.new_key, key_type, keys.bits_of(key_type, data["key_bits"]))
@@ -195,7 +195,9 @@ def _path_length(data: Mapping[str, Any], above: x509.Certificate | None = None)
     if most is None:
         return asked
     if most == 0:
-        raise InvalidArgument("the issuer may sign no other authority: its own path length is 0", field="issuer_ref")
+        raise InvalidArgument(
+            "the issuer cannot sign an intermediate CA: its own maximum path length is 0", field="issuer_ref"
+        )
     return most - 1 if asked < 0 else min(asked, most - 1)
 
 
@@ -207,8 +209,8 @@ def _ends(ctx: HandlerContext, warnings: list[str]) -> int:
     asked = ctx.data["ttl"] or min(ctx.mount_ttl_s or ctx.longest_ttl_s, most)
     if asked > most:
         warnings.append(
-            f"ttl is longer than the {most} seconds that the mount allows, and was cut: have it allow more with "
-            "`holdfast secrets tune -max-lease-ttl=...`"
+            f"ttl was reduced to the mount's maximum of {most} seconds: raise it with `holdfast secrets tune"
+            " -max-lease-ttl=...`"
         )
     return now + min(asked, most)
 
@@ -217,7 +219,7 @@ async def _lacks_urls(view: StorageView) -> tuple[str, ...]:
     urls = (await records.settings(view)).urls
     if urls.issuing_certificates or urls.crl_distribution_points or urls.ocsp_servers:
         return ()
-    return ("certificates do not say where to look for revocations: write the mount's URLs to config/urls first",)
+    return ("certificates will have no CRL or OCSP URLs: write the mount's URLs to config/urls first",)
 
 
 def _keep(view: StorageView, plan: Plan, certificate: bytes, issuer_id: str, issuer: Issuer) -> None:

@@ -135,7 +135,7 @@ def sign(plan: Plan, authority: Authority, key: Any = None) -> bytes:
         key = key or keys.signing(authority.private)
         made = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss))
     except (ValueError, TypeError, OverflowError) as error:
-        raise InvalidArgument(f"no certificate can hold that: {_reason(error)}") from None
+        raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}") from None
     return made.public_bytes(Encoding.DER)
 
 
@@ -150,7 +150,7 @@ def request(subject: Subject, names: Names, authority: Authority, *, constraints
         key = key or keys.signing(authority.private)
         made = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss))
     except (ValueError, TypeError) as error:
-        raise InvalidArgument(f"no request can hold that: {_reason(error)}") from None
+        raise InvalidArgument(f"the CSR cannot be encoded: {_reason(error)}") from None
     return made.public_bytes(Encoding.DER)
 
 
@@ -288,5 +288,5 @@ def _reason(error: Exception) -> str:
     """What the library says, unless it may quote a value."""
     text = str(error)
     if "length" in text.lower():
-        return "a part of the subject is empty or too long (a common name may have 64 characters)"
-    return "a name, an object id or a time has no form that certificates know"
+        return "a subject attribute is empty or too long (a common name can have at most 64 characters)"
+    return "a name, an OID or a time is not valid in X.509"

@@ -27,14 +27,14 @@ from holdfast.engines.pki.issuing import ROLES
 from holdfast.engines.pki.managed import renewal
 from holdfast.engines.pki.managed.paths import managed_paths
 
-_DEFAULT = Text("The issuer, by id or name.")
+_DEFAULT = Text("The id or name of the new default issuer.")
 _CAPTURES = {
-    "issuer": "An issuer's id or name; default for the default one.",
+    "issuer": 'An issuer\'s id or name, or "default".',
     "key": "A key's id or name.",
-    "kind": "internal, exported or existing.",
+    "kind": "internal (generate a key), exported (generate a key and return it once) or existing (use key_ref).",
     "role": "The name of the role.",
     "serial": "The certificate's serial number.",
-    "request": "The request in base64.",
+    "request": "The OCSP request in base64.",
 }
 
 
@@ -42,7 +42,7 @@ class PkiEngine:
     """Everything is in the view, or in the hardware security module of the nodes."""
 
     type = "pki"
-    help = "Certificates (X.509): authorities, roles and revocation, with the meanings of Vault's engine."
+    help = "X.509 certificates: CAs, roles and revocation, compatible with Vault's PKI engine."
     period_s = 30.0
     revokes_in_view = True
 
@@ -112,107 +112,127 @@ async def _patch_role(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 _PUBLIC = (
-    _public("ca", reading.issuer_der, "The default issuer's certificate."),
-    _public("ca/pem", reading.issuer_pem, "The same as text."),
-    _public("ca_chain", reading.chain, "It and those above it."),
-    _public("crl", reading.crl_der, "What it has revoked."),
-    _public("crl/pem", reading.crl_pem, "The same as text."),
-    _public("crl/delta", reading.delta_der, "What it has revoked since its latest whole list."),
-    _public("crl/delta/pem", reading.delta_pem, "The same as text."),
-    _public("cert/{serial}", reading.certificate, "A certificate; ca, ca_chain and crl stand for those."),
-    _public("cert/{serial}/raw", reading.certificate_der, "A certificate as it is."),
-    _public("cert/{serial}/raw/pem", reading.certificate_pem, "The same as text."),
+    _public("ca", reading.issuer_der, "The default issuer's certificate, in DER."),
+    _public("ca/pem", reading.issuer_pem, "The default issuer's certificate, in PEM."),
+    _public("ca_chain", reading.chain, "The default issuer's CA chain."),
+    _public("crl", reading.crl_der, "The default issuer's CRL, in DER."),
+    _public("crl/pem", reading.crl_pem, "The default issuer's CRL, in PEM."),
+    _public("crl/delta", reading.delta_der, "The issuer's delta CRL, in DER: revocations since the last complete CRL."),
+    _public("crl/delta/pem", reading.delta_pem, "The default issuer's delta CRL, in PEM."),
+    _public(
+        "cert/{serial}",
+        reading.certificate,
+        "A certificate by serial number. ca, ca_chain and crl return those objects instead.",
+    ),
+    _public("cert/{serial}/raw", reading.certificate_der, "A certificate, in DER."),
+    _public("cert/{serial}/raw/pem", reading.certificate_pem, "A certificate, in PEM."),
     _public("issuer/{issuer}/json", reading.issuer_json, "An issuer's certificate and chain."),
-    _public("issuer/{issuer}/der", reading.issuer_der, "An issuer's certificate."),
-    _public("issuer/{issuer}/pem", reading.issuer_pem, "The same as text."),
-    _public("issuer/{issuer}/crl", reading.crl_json, "What an issuer has revoked."),
-    _public("issuer/{issuer}/crl/der", reading.crl_der, "The same as it is."),
-    _public("issuer/{issuer}/crl/pem", reading.crl_pem, "The same as text."),
-    _public("issuer/{issuer}/crl/delta", reading.delta_der, "What it has revoked since its latest whole list."),
-    _public("issuer/{issuer}/crl/delta/der", reading.delta_der, "The same."),
-    _public("issuer/{issuer}/crl/delta/pem", reading.delta_pem, "The same as text."),
+    _public("issuer/{issuer}/der", reading.issuer_der, "An issuer's certificate, in DER."),
+    _public("issuer/{issuer}/pem", reading.issuer_pem, "An issuer's certificate, in PEM."),
+    _public("issuer/{issuer}/crl", reading.crl_json, "An issuer's CRL, in JSON."),
+    _public("issuer/{issuer}/crl/der", reading.crl_der, "An issuer's CRL, in DER."),
+    _public("issuer/{issuer}/crl/pem", reading.crl_pem, "An issuer's CRL, in PEM."),
+    _public(
+        "issuer/{issuer}/crl/delta",
+        reading.delta_der,
+        "The issuer's delta CRL, in DER: revocations since the last complete CRL.",
+    ),
+    _public("issuer/{issuer}/crl/delta/der", reading.delta_der, "An issuer's delta CRL, in DER."),
+    _public("issuer/{issuer}/crl/delta/pem", reading.delta_pem, "An issuer's delta CRL, in PEM."),
     _path("issuers", "The issuers.", public=True, list=OperationSpec(issuers.list_issuers, "List the issuers.")),
-    _public("ocsp/{request...}", ocsp.ask, "Whether a certificate counts (RFC 6960)."),
+    _public("ocsp/{request...}", ocsp.ask, "The OCSP responder (RFC 6960): the revocation status of a certificate."),
     _path(
         "ocsp",
-        "Whether a certificate counts (RFC 6960).",
+        "The OCSP responder (RFC 6960): the revocation status of a certificate.",
         public=True,
-        update=OperationSpec(ocsp.ask, "Ask.", ocsp.REQUEST, in_turn=False, reads=True),
+        update=OperationSpec(
+            ocsp.ask, "Query the revocation status of a certificate.", ocsp.REQUEST, in_turn=False, reads=True
+        ),
     ),
 )
 
-_ISSUE = _signing(issuing.issue, "Make a key and its certificate.", issuing.ISSUE)
-_SIGN = _signing(issuing.sign_request, "Sign a request.", issuing.SIGN)
-_VERBATIM = _signing(issuing.sign_verbatim, "Sign a request as it is.", issuing.SIGN_VERBATIM)
+_ISSUE = _signing(issuing.issue, "Generate a private key and issue a certificate for it.", issuing.ISSUE)
+_SIGN = _signing(issuing.sign_request, "Sign a CSR.", issuing.SIGN)
+_VERBATIM = _signing(issuing.sign_verbatim, "Sign a CSR verbatim, without checking its names.", issuing.SIGN_VERBATIM)
 
 _CERTIFICATES = (
-    _path("issue/{role}", "Makes keys and certificates.", update=_ISSUE),
-    _path("issuer/{issuer}/issue/{role}", "The same by one issuer.", update=_ISSUE),
-    _path("sign/{role}", "Signs requests.", update=_SIGN),
-    _path("issuer/{issuer}/sign/{role}", "The same by one issuer.", update=_SIGN),
-    _path("sign-verbatim", "Signs requests as they are.", update=_VERBATIM),
-    _path("sign-verbatim/{role}", "The same for as long as a role says.", update=_VERBATIM),
-    _path("issuer/{issuer}/sign-verbatim", "Signs requests as they are.", update=_VERBATIM),
-    _path("issuer/{issuer}/sign-verbatim/{role}", "The same for as long as a role says.", update=_VERBATIM),
-    _path("revoke", "Takes certificates back.", update=_signing(revoking.revoke, "Revoke one.", revoking.REVOKE)),
+    _path("issue/{role}", "Issues certificates with new private keys, as a role allows.", update=_ISSUE),
+    _path("issuer/{issuer}/issue/{role}", "Issues certificates with a specific issuer.", update=_ISSUE),
+    _path("sign/{role}", "Signs CSRs, as a role allows.", update=_SIGN),
+    _path("issuer/{issuer}/sign/{role}", "Signs CSRs with a specific issuer.", update=_SIGN),
+    _path("sign-verbatim", "Signs CSRs verbatim.", update=_VERBATIM),
+    _path("sign-verbatim/{role}", "Signs CSRs verbatim, with the TTL of a role.", update=_VERBATIM),
+    _path("issuer/{issuer}/sign-verbatim", "Signs CSRs verbatim.", update=_VERBATIM),
+    _path("issuer/{issuer}/sign-verbatim/{role}", "Signs CSRs verbatim, with the TTL of a role.", update=_VERBATIM),
+    _path(
+        "revoke", "Revokes certificates.", update=_signing(revoking.revoke, "Revoke a certificate.", revoking.REVOKE)
+    ),
     _path(
         "revoke-with-key",
-        "Takes certificates back from whoever has their key.",
-        update=_signing(revoking.revoke_with_key, "Revoke one.", revoking.REVOKE_WITH_KEY),
+        "Revokes a certificate for a caller who has its private key.",
+        update=_signing(revoking.revoke_with_key, "Revoke a certificate.", revoking.REVOKE_WITH_KEY),
     ),
-    _path("certs", "The certificates.", list=OperationSpec(reading.certificates, "List serial numbers.", PAGING)),
-    _path("certs/revoked", "Those revoked.", list=OperationSpec(revoking.list_revoked, "List serial numbers.")),
+    _path(
+        "certs", "The stored certificates.", list=OperationSpec(reading.certificates, "List serial numbers.", PAGING)
+    ),
+    _path(
+        "certs/revoked", "The revoked certificates.", list=OperationSpec(revoking.list_revoked, "List serial numbers.")
+    ),
     *ROLES.record_paths(
-        _update(_write_role, "Make it anew.", role.MEMBERS),
-        "What may be signed, and for whom.",
-        patch=_update(_patch_role, "Change it.", role.CHANGES),
+        _update(_write_role, "Create or replace a role.", role.MEMBERS),
+        "A role: the rules for issuing certificates.",
+        patch=_update(_patch_role, "Update part of a role.", role.CHANGES),
     ),
 )
 
-_ROOT = _update(authorities.generate_root, "Make an authority that signs itself.", authorities.ROOT)
-_REQUEST = _update(authorities.generate_request, "Make a key and a request.", authorities.REQUEST)
-_INTERMEDIATE = _update(authorities.sign_intermediate, "Sign another authority.", authorities.INTERMEDIATE)
-_BRING = _update(issuers.bring, "Bring certificates and keys.", issuers.BUNDLE)
-_SIGNED = _update(issuers.bring, "Bring the certificate of a request.", issuers.SIGNED)
+_ROOT = _update(authorities.generate_root, "Generate a self-signed root CA.", authorities.ROOT)
+_REQUEST = _update(
+    authorities.generate_request, "Generate a key and a CSR for an intermediate CA.", authorities.REQUEST
+)
+_INTERMEDIATE = _update(authorities.sign_intermediate, "Sign the CSR of an intermediate CA.", authorities.INTERMEDIATE)
+_BRING = _update(issuers.bring, "Import CA certificates and keys.", issuers.BUNDLE)
+_SIGNED = _update(issuers.bring, "Import the signed certificate of an intermediate CA.", issuers.SIGNED)
 
 _AUTHORITIES = (
-    _path("root/generate/{kind}", "Makes roots.", update=_ROOT),
-    _path("root/rotate/{kind}", "Makes further roots.", update=_ROOT),
-    _path("issuers/generate/root/{kind}", "Makes roots.", update=_ROOT),
+    _path("root/generate/{kind}", "Generates root CAs.", update=_ROOT),
+    _path("root/rotate/{kind}", "Generates an additional root CA, for rotation.", update=_ROOT),
+    _path("issuers/generate/root/{kind}", "Generates root CAs.", update=_ROOT),
     _path("root", "All issuers.", sudo=True, delete=_update(issuers.remove_all, "Delete all issuers and keys.")),
-    _path("intermediate/generate/{kind}", "Makes requests for others to sign.", update=_REQUEST),
-    _path("issuers/generate/intermediate/{kind}", "The same.", update=_REQUEST),
+    _path("intermediate/generate/{kind}", "Generates CSRs for intermediate CAs.", update=_REQUEST),
+    _path("issuers/generate/intermediate/{kind}", "Generates CSRs for intermediate CAs.", update=_REQUEST),
     _path(
         "intermediate/cross-sign",
-        "Makes requests for the key of an issuer that is here.",
-        update=_update(authorities.cross_sign, "Make a request.", authorities.REQUEST),
+        "Generates a CSR for an existing key, for cross-signing.",
+        update=_update(authorities.cross_sign, "Generate a CSR for cross-signing.", authorities.REQUEST),
     ),
-    _path("intermediate/set-signed", "Takes what others have signed.", update=_SIGNED),
-    _path("issuers/import/cert", "Takes certificates.", update=_BRING),
-    _path("issuers/import/bundle", "Takes certificates and keys.", update=_BRING),
-    _path("config/ca", "Takes certificates and keys.", update=_BRING),
-    _path("root/sign-intermediate", "Signs other authorities.", update=_INTERMEDIATE),
-    _path("issuer/{issuer}/sign-intermediate", "The same by one issuer.", update=_INTERMEDIATE),
-    _path("issuer/{issuer}/revoke", "Ends an issuer.", update=_update(revoking.revoke_issuer, "Revoke it.")),
+    _path("intermediate/set-signed", "Imports signed intermediate CA certificates.", update=_SIGNED),
+    _path("issuers/import/cert", "Imports CA certificates.", update=_BRING),
+    _path("issuers/import/bundle", "Imports CA certificates and keys.", update=_BRING),
+    _path("config/ca", "Imports CA certificates and keys.", update=_BRING),
+    _path("root/sign-intermediate", "Signs intermediate CAs.", update=_INTERMEDIATE),
+    _path("issuer/{issuer}/sign-intermediate", "Signs intermediate CAs with a specific issuer.", update=_INTERMEDIATE),
+    _path("issuer/{issuer}/revoke", "Revokes an issuer.", update=_update(revoking.revoke_issuer, "Revoke the issuer.")),
     _path(
         "issuer/{issuer}",
         "An issuer and its settings.",
-        read=OperationSpec(issuers.read, "Read it."),
-        update=_update(issuers.change, "Change it.", issuers.CHANGES),
-        patch=_update(issuers.change, "Change it.", issuers.CHANGES),
-        delete=_update(issuers.remove, "Delete it; its key stays."),
+        read=OperationSpec(issuers.read, "Read the issuer."),
+        update=_update(issuers.change, "Update the issuer.", issuers.CHANGES),
+        patch=_update(issuers.change, "Update the issuer.", issuers.CHANGES),
+        delete=_update(issuers.remove, "Delete the issuer, but not its key."),
     ),
     _path("keys", "The keys.", list=OperationSpec(issuers.list_keys, "List the keys.")),
     _path(
-        "keys/generate/{kind}", "Makes keys.", update=_update(authorities.generate_key, "Make one.", authorities.KEY)
+        "keys/generate/{kind}",
+        "Generates keys.",
+        update=_update(authorities.generate_key, "Generate a key.", authorities.KEY),
     ),
-    _path("keys/import", "Takes keys.", update=_update(issuers.import_key, "Bring one.", issuers.KEY)),
+    _path("keys/import", "Imports keys.", update=_update(issuers.import_key, "Import a private key.", issuers.KEY)),
     _path(
         "key/{key}",
-        "A key, never itself.",
-        read=OperationSpec(issuers.read_key, "Read what it is."),
-        update=_update(issuers.rename_key, "Rename it.", {"key_name": issuers.NAME}),
-        delete=_update(issuers.remove_key, "Delete it."),
+        "A key's metadata. The private key is never returned.",
+        read=OperationSpec(issuers.read_key, "Read the key's metadata."),
+        update=_update(issuers.rename_key, "Rename the key.", {"key_name": issuers.NAME}),
+        delete=_update(issuers.remove_key, "Delete the key."),
     ),
 )
 
@@ -220,58 +240,78 @@ _SETTINGS = (
     _path(
         "config/issuers",
         "The default issuer.",
-        read=OperationSpec(issuers.read_defaults, "Read it."),
+        read=OperationSpec(issuers.read_defaults, "Read the default issuer's id."),
         update=_update(
             issuers.write_defaults,
-            "Choose it.",
-            {"default": _DEFAULT, "default_follows_latest_issuer": Boolean("Whether the newest one becomes it.")},
+            "Set the default issuer.",
+            {"default": _DEFAULT, "default_follows_latest_issuer": Boolean("Make each new issuer the default.")},
         ),
     ),
     _path(
         "root/replace",
-        "Chooses the default issuer.",
+        "Replaces the default issuer.",
         update=_update(
             issuers.write_defaults,
-            "Choose it.",
+            "Set the default issuer.",
             {
-                "default": Text("The issuer, by id or name.", default="next"),
-                "default_follows_latest_issuer": Boolean("Whether the newest one becomes it."),
+                "default": Text("The id or name of the new default issuer.", default="next"),
+                "default_follows_latest_issuer": Boolean("Make each new issuer the default."),
             },
         ),
     ),
     _path(
         "config/keys",
         "The default key.",
-        read=OperationSpec(issuers.read_default_key, "Read it."),
-        update=_update(issuers.write_default_key, "Choose it.", {"default": Text("By id or name.", required=True)}),
+        read=OperationSpec(issuers.read_default_key, "Read the default key's id."),
+        update=_update(
+            issuers.write_default_key,
+            "Set the default key.",
+            {"default": Text("The id or name of the new default key.", required=True)},
+        ),
     ),
     _path(
         "config/urls",
-        "Where those who check certificates look.",
-        read=OperationSpec(settings.read_urls, "Read it."),
-        update=_update(settings.write_urls, "Change it.", settings.PLACES),
+        "The issuer, CRL and OCSP URLs that certificates contain.",
+        read=OperationSpec(settings.read_urls, "Read the URLs."),
+        update=_update(settings.write_urls, "Update the URLs.", settings.PLACES),
     ),
     _path(
         "config/crl",
-        "How revocation lists are made.",
-        read=OperationSpec(settings.read_crl, "Read it."),
-        update=_update(settings.write_crl, "Change it.", settings.CRL),
+        "The CRL and OCSP configuration.",
+        read=OperationSpec(settings.read_crl, "Read the CRL configuration."),
+        update=_update(settings.write_crl, "Update the CRL configuration.", settings.CRL),
     ),
     _path(
         "config/cluster",
-        "The mount's address, for templates.",
-        read=OperationSpec(settings.read_cluster, "Read it."),
-        update=_update(settings.write_cluster, "Change it.", settings.CLUSTER),
+        "The mount's URLs, for ACME and URL templates.",
+        read=OperationSpec(settings.read_cluster, "Read the mount's URLs."),
+        update=_update(settings.write_cluster, "Update the mount's URLs.", settings.CLUSTER),
     ),
-    _path("crl/rotate", "Lists are always current.", read=OperationSpec(revoking.rotate, "There is nothing to do.")),
-    _path("crl/rotate-delta", "The same.", read=OperationSpec(revoking.rotate, "There is nothing to do.")),
-    _path("tidy", "Removes what has ended.", update=_update(tidying.begin, "Begin.", tidying.WHAT)),
-    _path("tidy-cancel", "Stops that.", update=_update(tidying.cancel, "Stop.")),
-    _path("tidy-status", "How far that is.", read=OperationSpec(tidying.status, "Read it.")),
+    _path(
+        "crl/rotate",
+        "For compatibility with Vault: CRLs are always current.",
+        read=OperationSpec(revoking.rotate, "Do nothing, because CRLs need no rotation."),
+    ),
+    _path(
+        "crl/rotate-delta",
+        "For compatibility with Vault: delta CRLs are always current.",
+        read=OperationSpec(revoking.rotate, "Do nothing, because CRLs need no rotation."),
+    ),
+    _path(
+        "tidy",
+        "Removes expired certificates and revocations.",
+        update=_update(tidying.begin, "Start a tidy operation.", tidying.WHAT),
+    ),
+    _path(
+        "tidy-cancel", "Cancels a tidy operation.", update=_update(tidying.cancel, "Cancel the running tidy operation.")
+    ),
+    _path(
+        "tidy-status", "The status of the tidy operation.", read=OperationSpec(tidying.status, "Read the tidy status.")
+    ),
     _path(
         "config/auto-tidy",
-        "Whether that is done by itself.",
-        read=OperationSpec(tidying.read_automatic, "Read it."),
-        update=_update(tidying.write_automatic, "Change it.", tidying.AUTOMATIC),
+        "The configuration of automatic tidying.",
+        read=OperationSpec(tidying.read_automatic, "Read the auto-tidy configuration."),
+        update=_update(tidying.write_automatic, "Update the auto-tidy configuration.", tidying.AUTOMATIC),
     ),
 )

@@ -49,7 +49,7 @@ def blocks(text: str, field: str) -> list[tuple[str, str]]:
     found = [(match.group(1), match.group(0)) for match in _BLOCK.finditer(text.replace("\\n", "\n"))]
     if not found:
         raise InvalidArgument(
-            f"{field} holds no PEM text (-----BEGIN ...): send what is in the file, not its name", field=field
+            f"{field} contains no PEM block (-----BEGIN ...): send the file's contents, not its name", field=field
         )
     return found
 
@@ -66,7 +66,7 @@ def read_certificate(block: str, field: str) -> x509.Certificate:
         _ = certificate.extensions, certificate.public_key()
         return certificate
     except UNREADABLE:
-        raise InvalidArgument(f"{field} holds a certificate that cannot be read", field=field) from None
+        raise InvalidArgument(f"{field} contains a certificate that cannot be parsed", field=field) from None
 
 
 def read_request(text: str) -> x509.CertificateSigningRequest:
@@ -78,9 +78,9 @@ def read_request(text: str) -> x509.CertificateSigningRequest:
         request = x509.load_pem_x509_csr(block.encode())
         valid, _ = request.is_signature_valid, request.extensions  # read now, so that they are refused here
     except UNREADABLE:
-        raise InvalidArgument("csr holds no certificate signing request that can be read", field="csr") from None
+        raise InvalidArgument("csr is not a valid certificate signing request", field="csr") from None
     if not valid:
-        raise InvalidArgument("csr is not signed by the key that it names", field="csr")
+        raise InvalidArgument("the signature of csr does not match its public key", field="csr")
     return request
 
 

@@ -17,8 +17,12 @@ from holdfast.engines.pki.records import ISSUERS_MAX, USAGES, Index, Issuer, Key
 from holdfast.engines.pki.signing import URLS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
-NAME = Text("What it is called.", pattern=r"[\w.-]*", rule="letters, digits, dots, dashes and underscores")
-PLACES: Mapping[str, Field] = {name: Texts(f"Where to look: {name.replace('_', ' ')}.") for name in URLS}
+NAME = Text(
+    "A name that can be used instead of the id.",
+    pattern=r"[\w.-]*",
+    rule="letters, digits, dots, dashes and underscores",
+)
+PLACES: Mapping[str, Field] = {name: Texts(f"The URLs of the {name.replace('_', ' ')}.") for name in URLS}
 BUNDLE: Mapping[str, Field] = {
     "pem_bundle": Text(
         "Certificates and private keys, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True, secret=True
@@ -26,17 +30,30 @@ BUNDLE: Mapping[str, Field] = {
 }
 KEY: Mapping[str, Field] = {**BUNDLE, "key_name": NAME}
 SIGNED: Mapping[str, Field] = {
-    "certificate": Text("The certificate, and those above it.", bytes_max=forms.PEM_BYTES_MAX, required=True),
+    "certificate": Text(
+        "The signed certificate and its CA chain, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True
+    ),
 }
 CHANGES: Mapping[str, Field] = {
-    "issuer_name": Text("What it is called.", pattern=NAME.pattern, rule=NAME.rule, default=None),
-    "leaf_not_after_behavior": Text("What becomes of a certificate that would outlive it.",
-                                    choices=("err", "truncate", "permit"), default=None),
-    "usage": Texts("What it may be used for.", choices=USAGES, default=None),
-    "manual_chain": Texts("Its chain, itself first; worked out when empty.", default=None),
-    **{name: Texts(f"Its own {name.replace('_', ' ')}, in place of the mount's.", default=None) for name in URLS},
-    "enable_aia_url_templating": Boolean("Whether {{issuer_id}} and the like stand for something in them."),
-}  # fmt: skip
+    "issuer_name": Text(
+        "A name that can be used instead of the id.", pattern=NAME.pattern, rule=NAME.rule, default=None
+    ),
+    "leaf_not_after_behavior": Text(
+        "What to do if a certificate would expire after the issuer.",
+        choices=("err", "truncate", "permit"),
+        default=None,
+    ),
+    "usage": Texts("The allowed usages of the issuer.", choices=USAGES, default=None),
+    "manual_chain": Texts(
+        "The issuer's CA chain, starting with the issuer itself. If empty, the chain is built automatically.",
+        default=None,
+    ),
+    **{
+        name: Texts(f"The issuer's own URLs of the {name.replace('_', ' ')}, overriding config/urls.", default=None)
+        for name in URLS
+    },
+    "enable_aia_url_templating": Boolean("Expand templates such as {{issuer_id}} in the issuer's URLs."),
+}
 
 
 async def add_key(ctx: HandlerContext, view: StorageView, private: bytes, name: str) -> str:
@@ -98,7 +115,7 @@ async def bring(ctx: HandlerContext, view: StorageView) -> Response:
         key_id = next((one for one, known in there.keys.items() if known.fingerprint == mark), "")
         issuer_ids.append(await add(ctx, view, certificate.public_bytes(Encoding.DER), key_id))
     if not issuer_ids and not key_ids:
-        raise InvalidArgument(f"{field} holds neither a certificate nor a private key", field=field)
+        raise InvalidArgument(f"{field} contains neither a certificate nor a private key", field=field)
     after = await records.index(view)
     return Response(
         data={
@@ -118,11 +135,13 @@ async def list_issuers(ctx: HandlerContext, view: StorageView) -> Response:  # n
         raise NotFound("there are no issuers")
     info = {
         one: {
-            "issuer_name": known.name, "key_id": known.key_id, "serial_number": known.serial,
+            "issuer_name": known.name,
+            "key_id": known.key_id,
+            "serial_number": known.serial,
             "is_default": one == there.issuer,
         }
         for one, known in there.issuers.items()
-    }  # fmt: skip
+    }
     return Response(data={"keys": sorted(info), "key_info": info})
 
 
@@ -166,7 +185,7 @@ async def change(ctx: HandlerContext, view: StorageView) -> Response:
             _must(records.resolve(there.issuers, one, there.issuer)) for one in data["manual_chain"]
         )
         if changes["manual"] and changes["manual"][0] != issuer_id:
-            raise InvalidArgument("manual_chain begins with the issuer itself", field="manual_chain")
+            raise InvalidArgument("manual_chain must begin with the issuer itself", field="manual_chain")
     places = {name: data[name] for name in URLS if data[name] is not None}
     if places or data["enable_aia_url_templating"] is not None:
         urls = issuer.urls or Urls()
@@ -189,7 +208,7 @@ async def remove(ctx: HandlerContext, view: StorageView) -> Response:
     was_default = there.issuer == issuer_id
     _change(view, there, issuers=left, issuer="" if was_default else there.issuer)
     await _arrange(view, await records.index(view))
-    warning = "it was the default issuer: choose another one at config/issuers"
+    warning = "the default issuer was deleted: choose another one at config/issuers"
     return Response(warnings=(warning,) if was_default and left else ())
 
 
@@ -201,7 +220,9 @@ async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:  # noq
     for one in there.keys:
         view.delete(f"keys/{one}")
     _change(view, there, issuers={}, keys={}, issuer="", key="")
-    return Response(warnings=("all issuers and keys are gone: nothing that they signed can be revoked any more",))
+    return Response(
+        warnings=("all issuers and keys were deleted: the certificates that they signed can no longer be revoked",)
+    )
 
 
 async def read_key(ctx: HandlerContext, view: StorageView) -> Response:
@@ -286,14 +307,19 @@ async def write_default_key(ctx: HandlerContext, view: StorageView) -> Response:
 async def _shown(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
     known, urls = (await records.index(view)).issuers[issuer_id], issuer.urls or Urls()
     return {
-        "issuer_id": issuer_id, "issuer_name": known.name, "key_id": issuer.key_id,
+        "issuer_id": issuer_id,
+        "issuer_name": known.name,
+        "key_id": issuer.key_id,
         "certificate": f"{forms.pem(issuer.certificate)}\n",
         "ca_chain": [f"{forms.pem(one)}\n" for one in issuer.chain],
-        "manual_chain": list(issuer.manual) or None, "leaf_not_after_behavior": issuer.beyond,
-        "usage": ",".join(issuer.usage), "revoked": bool(issuer.revoked),
+        "manual_chain": list(issuer.manual) or None,
+        "leaf_not_after_behavior": issuer.beyond,
+        "usage": ",".join(issuer.usage),
+        "revoked": bool(issuer.revoked),
         **({"revocation_time": issuer.revoked} if issuer.revoked else {}),
-        **{name: list(getattr(urls, name)) for name in URLS}, "enable_aia_url_templating": urls.templating,
-    }  # fmt: skip
+        **{name: list(getattr(urls, name)) for name in URLS},
+        "enable_aia_url_templating": urls.templating,
+    }
 
 
 async def _arrange(view: StorageView, there: Index) -> None:
@@ -338,16 +364,16 @@ def _check_authority(certificate: x509.Certificate, field: str) -> None:
     except x509.ExtensionNotFound:
         authority = False
     if not authority:
-        raise InvalidArgument(f"{field} holds a certificate that is not an authority's", field=field)
+        raise InvalidArgument(f"{field} contains a certificate that is not a CA certificate", field=field)
 
 
 def _check_name(name: str, known: Mapping[str, Known], field: str) -> None:
     if len(known) >= ISSUERS_MAX:
-        raise FailedPrecondition(f"the mount has {ISSUERS_MAX} of them, the most allowed: delete some")
+        raise FailedPrecondition(f"the mount has reached its limit of {ISSUERS_MAX} issuers or keys: delete some")
     if name == "default":
-        raise InvalidArgument(f"{field} cannot be default, which stands for the one that is chosen", field=field)
+        raise InvalidArgument(f'{field} cannot be "default", which is a reserved name', field=field)
     if name and (name in known or any(one.name == name for one in known.values())):
-        raise InvalidArgument(f"{field} is in use already", field=field)
+        raise InvalidArgument(f"{field} is already in use", field=field)
 
 
 def _change(view: StorageView, there: Index, **changes: Any) -> None:
@@ -356,5 +382,5 @@ def _change(view: StorageView, there: Index, **changes: Any) -> None:
 
 def _must(found: str, field: str = "manual_chain") -> str:
     if not found:
-        raise InvalidArgument(f"{field} names something that the mount does not have", field=field)
+        raise InvalidArgument(f"{field} names an issuer or key that does not exist in this mount", field=field)
     return found

@@ -18,16 +18,16 @@ from holdfast.proto.errors import InvalidArgument
 
 ISSUE: Mapping[str, Field] = {**names.MEMBERS, **VALID, **FORMAT}
 CSR = Text("The certificate signing request, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True)
-ISSUER = Text("The issuer that signs, by id or name, where the path names none.", default="default")
+ISSUER = Text("The id or name of the signing issuer, unless the path names one.", default="default")
 SIGN: Mapping[str, Field] = {"csr": CSR, **ISSUE}
 SIGN_VERBATIM: Mapping[str, Field] = {
     "csr": CSR,
     "issuer_ref": ISSUER,
     **VALID,
     **FORMAT,
-    "key_usage": Texts("What the key may do.", default=VERBATIM.key_usage),
-    "ext_key_usage": Texts("What the certificate is for."),
-    "ext_key_usage_oids": Texts("The same by object id."),
+    "key_usage": Texts("The key usages of the certificate.", default=VERBATIM.key_usage),
+    "ext_key_usage": Texts("The extended key usages of the certificate."),
+    "ext_key_usage_oids": Texts("Additional extended key usages, as OIDs."),
 }
 
 _OWN = {  # what the issuer says itself of each certificate
@@ -50,7 +50,9 @@ async def issue(ctx: HandlerContext, view: StorageView) -> Response:
     """A new key with its certificate."""
     role, data = await ROLES.load(ctx, view), ctx.data
     if role.key_type == ANY_KEY:
-        raise InvalidArgument("the role has no key_type of its own: sign a request with it instead", field="key_type")
+        raise InvalidArgument(
+            "the role has key_type=any, so it cannot generate a key: sign a CSR with it instead", field="key_type"
+        )
     cn = names.common_name(role, data["common_name"], ctx.caller)
     found = names.names(role, names.asked_for(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
     private = await ctx.compute(keys.new_key, role.key_type, role.key_bits)

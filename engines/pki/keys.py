@@ -66,12 +66,12 @@ def read_pem(text: str, field: str) -> bytes:
     try:
         key = private_keys.read(text.encode())
     except TypeError:
-        raise InvalidArgument(f"{field} holds an encrypted key: decrypt it first", field=field) from None
+        raise InvalidArgument(f"{field} contains an encrypted key: decrypt it first", field=field) from None
     except (ValueError, UnsupportedAlgorithm):
         # Not chained: the cause may quote the key.
-        raise InvalidArgument(f"{field} holds a private key that cannot be read", field=field) from None
+        raise InvalidArgument(f"{field} contains a private key that cannot be parsed", field=field) from None
     if not isinstance(key, PrivateKey):
-        raise InvalidArgument(f"{field} holds a key that is neither RSA, EC nor Ed25519", field=field)
+        raise InvalidArgument(f"{field} must contain an RSA, EC or Ed25519 key", field=field)
     check_public(key.public_key(), field)
     return encoded(key)
 
@@ -79,9 +79,11 @@ def read_pem(text: str, field: str) -> bytes:
 def check_public(key: PublicKeyTypes, field: str) -> None:
     """Refuse keys that are too weak or of a kind that is not signed. Raises InvalidArgument."""
     if isinstance(key, rsa.RSAPublicKey) and not 2048 <= key.key_size <= 8192:
-        raise InvalidArgument(f"{field} holds an RSA key of other than 2048 to 8192 bits", field=field)
+        raise InvalidArgument(f"an RSA key in {field} must have 2048 to 8192 bits", field=field)
     if kind_of(key) == ("", 0):
-        raise InvalidArgument(f"{field} holds a key that is neither RSA, EC of a NIST curve nor Ed25519", field=field)
+        raise InvalidArgument(
+            f"{field} must contain an RSA key, an EC key on a NIST curve, or an Ed25519 key", field=field
+        )
 
 
 def kind_of(key: PublicKeyTypes) -> tuple[str, int]:

@@ -18,14 +18,14 @@ from holdfast.engines.pki.role import SUBJECT, Role
 from holdfast.proto.errors import InvalidArgument
 
 MEMBERS: Mapping[str, Field] = {
-    "common_name": Text("The host, or the address, that the certificate is for."),
-    "alt_names": Texts("More of them."),
-    "ip_sans": Texts("IP addresses."),
+    "common_name": Text("The common name: the host name or email address that the certificate is for."),
+    "alt_names": Texts("DNS and email subject alternative names."),
+    "ip_sans": Texts("IP subject alternative names."),
     "uri_sans": Texts("URIs."),
-    "other_sans": Texts("Other names, as OID;UTF8:TEXT."),
-    "exclude_cn_from_sans": Boolean("Whether the common name is not repeated among the names.", default=False),
-    "serial_number": Text("The serial number in the subject, such as that of a device."),
-    "user_ids": Texts("User ids in the subject."),
+    "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT."),
+    "exclude_cn_from_sans": Boolean("Do not add the common name to the subject alternative names.", default=False),
+    "serial_number": Text("The serialNumber attribute of the subject, such as a device's serial number."),
+    "user_ids": Texts("The userID attributes of the subject."),
 }
 
 _LABEL = r"[a-z0-9]([a-z0-9_-]*[a-z0-9])?"
@@ -39,7 +39,7 @@ def common_name(role: Role, name: str, caller: Caller) -> str:
     if not name:
         if role.require_cn:
             raise InvalidArgument(
-                "common_name is missing: send one, or have the role say require_cn=false", field="common_name"
+                "common_name is missing: send one, or set require_cn=false on the role", field="common_name"
             )
         return ""
     if "disabled" in role.cn_validations:
@@ -47,7 +47,7 @@ def common_name(role: Role, name: str, caller: Caller) -> str:
     kind = "email" if "@" in name else "hostname"
     if kind not in role.cn_validations:
         raise InvalidArgument(
-            "common_name is of a kind that is not allowed by this role: see cn_validations", field="common_name"
+            "this type of common_name is not allowed by this role: see cn_validations", field="common_name"
         )
     if not _allowed(role, name, caller):
         raise InvalidArgument("the common name is not allowed by this role", field="common_name")
@@ -99,7 +99,7 @@ def asked_for(data: Mapping[str, Any]) -> Names:
     try:
         ips = tuple(str(ipaddress.ip_address(one)) for one in data["ip_sans"])
     except ValueError:
-        raise InvalidArgument("ip_sans holds something that is no IP address", field="ip_sans") from None
+        raise InvalidArgument("ip_sans contains an invalid IP address", field="ip_sans") from None
     return Names(
         dns=tuple(one for one in data["alt_names"] if "@" not in one),
         emails=tuple(one for one in data["alt_names"] if "@" in one),
@@ -149,7 +149,7 @@ def _belongs(role: Role, domains: Sequence[str], name: str, base: str, *, bare: 
 def _check_each(field: str, asked: Iterable[str], allowed: Iterable[str]) -> None:
     known = [*allowed]
     if not all(any(matches(pattern, one) for pattern in known) for one in asked):
-        raise InvalidArgument(f"{field} holds what is not allowed by this role", field=field)
+        raise InvalidArgument(f"{field} contains a value that is not allowed by this role", field=field)
 
 
 def _other_rule(rule: str) -> str:
@@ -189,9 +189,9 @@ def of_request(request: x509.CertificateSigningRequest) -> Names:
     except x509.ExtensionNotFound:
         return Names()
     except ValueError:
-        raise InvalidArgument("csr holds a name that cannot be read", field="csr") from None
+        raise InvalidArgument("csr contains a name that cannot be parsed", field="csr") from None
     if any(not isinstance(one, (*_KINDS, x509.OtherName)) for one in found):
-        raise InvalidArgument("csr asks for a kind of name that no role allows", field="csr")
+        raise InvalidArgument("csr contains an unsupported type of subject alternative name", field="csr")
     others = [(one.type_id.dotted_string, _text_of(one.value)) for one in found if isinstance(one, x509.OtherName)]
     by_kind = {kind: tuple(str(one) for one in found.get_values_for_type(kind)) for kind in _KINDS}
     dns, emails, ips, uris = by_kind.values()
@@ -211,4 +211,4 @@ def _text_of(value: bytes) -> str:
             raise ValueError
         return text.decode()
     except (ValueError, IndexError):
-        raise InvalidArgument("csr holds another name that is no text", field="csr") from None
+        raise InvalidArgument("csr contains an otherName that is not a string", field="csr") from None

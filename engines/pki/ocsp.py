@@ -15,7 +15,7 @@ from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Respons
 from holdfast.engines.pki import certificates, forms, keys, records
 from holdfast.engines.pki.records import Certificate, Issuer
 
-REQUEST: Mapping[str, Field] = {"request": Base64("The request, in DER.", bytes_max=10_000)}
+REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", bytes_max=10_000)}
 
 CONTENT_TYPE = "application/ocsp-response"
 

@@ -31,7 +31,7 @@ class PolicyIdentifiers(Texts):
             try:
                 value = json.loads(value)
             except (ValueError, RecursionError):
-                raise InvalidArgument(f"{name} is no JSON", field=name) from None
+                raise InvalidArgument(f"{name} is not valid JSON", field=name) from None
             value = value if isinstance(value, list) else [value]
         if isinstance(value, list):
             value = [json.dumps(one, separators=(",", ":")) if isinstance(one, dict) else one for one in value]
@@ -59,9 +59,9 @@ def _parts(identifier: str, name: str) -> dict[str, str]:
     parts = {member: given.get(member) or "" for member in _MEMBERS}
     texts = all(isinstance(value, str) for value in parts.values())
     if not texts or not given.keys() <= set(_MEMBERS) or not _OID.fullmatch(parts["oid"]):
-        raise InvalidArgument(
-            f'{name} holds one that is neither an object id nor {{"oid": …, "cps": …, "notice": …}}', field=name
-        )
+        raise InvalidArgument(f'each item of {name} must be an OID or {{"oid": …, "cps": …, "notice": …}}', field=name)
     if len(parts["notice"]) > _TEXT_MAX or not parts["cps"].isascii():
-        raise InvalidArgument(f"{name}: a notice has {_TEXT_MAX} letters at most, and cps is a URL", field=name)
+        raise InvalidArgument(
+            f"{name}: notice can have at most {_TEXT_MAX} characters, and cps must be a URL", field=name
+        )
     return parts

@@ -116,7 +116,7 @@ async def _kept(ctx: HandlerContext, view: StorageView) -> Certificate:
     serial = forms.read_serial(ctx.fields["serial"])
     found = None if serial is None else await records.find(view, f"certs/{forms.dashes(serial)}", Certificate)
     if found is None:
-        raise NotFound("there is no certificate with this serial number")
+        raise NotFound("no certificate with this serial number exists")
     return found
 
 

@@ -185,7 +185,7 @@ async def issuer_of(view: StorageView, reference: str, usage: str = "") -> tuple
     found = resolve(there.issuers, reference, there.issuer)
     if not found:
         raise InvalidArgument(
-            "the mount has no default issuer: make one at root/generate/internal, or bring one at config/ca"
+            "the mount has no default issuer: generate one at root/generate/internal, or import one at config/ca"
             if reference == "default"
             else "the mount has no such issuer",
             field="issuer_ref",
@@ -193,7 +193,9 @@ async def issuer_of(view: StorageView, reference: str, usage: str = "") -> tuple
     issuer = await kept(view, f"issuers/{found}", Issuer)
     assert issuer is not None, "the index names what is there"
     if usage and usage not in issuer.usage:
-        raise InvalidArgument(f"the issuer may not be used for this: its usage lacks {usage}", field="issuer_ref")
+        raise InvalidArgument(
+            f"the issuer cannot be used for this operation: its usage lacks {usage}", field="issuer_ref"
+        )
     if usage == "issuing-certificates" and issuer.revoked:
         raise InvalidArgument("the issuer was revoked", field="issuer_ref")
     return found, issuer
@@ -203,7 +205,9 @@ async def private_of(view: StorageView, issuer: Issuer) -> bytes:
     """The key of an issuer. Raises InvalidArgument."""
     key = await find(view, f"keys/{issuer.key_id}", Key) if issuer.key_id else None
     if key is None:
-        raise InvalidArgument("the issuer's key is not here, so that it cannot sign", field="issuer_ref")
+        raise InvalidArgument(
+            "the issuer cannot sign, because its private key is not in this mount", field="issuer_ref"
+        )
     return key.private
 
 

@@ -32,12 +32,17 @@ LATE_S = 30
 """How far clocks may differ without a list being refused, or lacking something, for it."""
 
 REVOKE: Mapping[str, Field] = {
-    "serial_number": Text("The certificate's, with colons or dashes."),
-    "certificate": Text("Or the certificate itself, for one that was not kept.", bytes_max=forms.PEM_BYTES_MAX),
+    "serial_number": Text("The certificate's serial number, with colons or dashes."),
+    "certificate": Text(
+        "The certificate itself, instead of serial_number. Needed if the certificate was not stored.",
+        bytes_max=forms.PEM_BYTES_MAX,
+    ),
 }
 REVOKE_WITH_KEY: Mapping[str, Field] = {
     **REVOKE,
-    "private_key": Text("Its key, which shows that it is yours.", bytes_max=64 * 1024, required=True, secret=True),
+    "private_key": Text(
+        "The certificate's private key, as proof of possession.", bytes_max=64 * 1024, required=True, secret=True
+    ),
 }
 
 
@@ -77,13 +82,13 @@ async def revoke_with_key(ctx: HandlerContext, view: StorageView) -> Response:
     private = keys.read_pem(ctx.data["private_key"], "private_key")
     own = x509.load_der_x509_certificate(found.certificate).public_key()
     if keys.public_of(private) != keys.public_der(own):
-        raise InvalidArgument("private_key is not that of the certificate", field="private_key")
+        raise InvalidArgument("private_key does not match the certificate", field="private_key")
     return await _revoked(ctx, view, serial, found)
 
 
 async def _revoked(ctx: HandlerContext, view: StorageView, serial: int, found: Certificate) -> Response:
     if not found.revoked and found.expires < ctx.now.timestamp():
-        return Response(warnings=("the certificate has ended already, so no list needs it",))
+        return Response(warnings=("the certificate has already expired, so it was not added to the CRL",))
     return Response(data=_told(await taken_back(view, serial, found, ctx.now)))
 
 
@@ -136,7 +141,7 @@ async def list_revoked(ctx: HandlerContext, view: StorageView) -> Response:  # n
         async for serial, _, _ in paced(await _all(view, authority, head)):
             found.append(forms.colons(int.from_bytes(serial)))
     if not found:
-        raise NotFound("nothing was revoked")
+        raise NotFound("no certificates are revoked")
     return Response(data={"keys": sorted(found)})
 
 
@@ -148,7 +153,7 @@ async def crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) ->
     _, issuer = await records.issuer_of(view, ctx.fields.get("issuer", "default"), "crl-signing")
     settings, now = (await records.settings(view)).crl, int(ctx.now.timestamp())
     if delta and not settings.delta:
-        raise NotFound("there are no delta lists: write enable_delta=true to config/crl")
+        raise NotFound("delta CRLs are disabled: write enable_delta=true to config/crl")
     lists = await view.parsed(f"revoked/{issuer.authority}", Lists)
     head = lists.revocations
     period = settings.expiry_s - settings.grace_s if settings.auto_rebuild else settings.expiry_s // 4
@@ -226,14 +231,14 @@ async def named(view: StorageView, pem: str, serial_number: str = "") -> tuple[i
     elif serial_number:
         certificate, serial = None, forms.read_serial(serial_number)
     else:
-        raise InvalidArgument("serial_number is missing: send that, or the certificate", field="serial_number")
+        raise InvalidArgument("send either serial_number or certificate", field="serial_number")
     found = None if serial is None else await records.find(view, f"certs/{forms.dashes(serial)}", Certificate)
     if found is None and certificate is not None:
         found = await _signed_here(view, certificate)
     if found is None or serial is None:
-        raise InvalidArgument("no certificate with this serial number was signed here", field="serial_number")
+        raise InvalidArgument("this mount issued no certificate with this serial number", field="serial_number")
     if any(known.serial == forms.colons(serial) for known in (await records.index(view)).issuers.values()):
-        raise FailedPrecondition("this is an issuer's: revoke it at issuer/<name>/revoke")
+        raise FailedPrecondition("the certificate belongs to an issuer: revoke it at issuer/<name>/revoke")
     return serial, found
 
 

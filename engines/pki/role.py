@@ -24,68 +24,73 @@ def flag(help_: str, *, default: bool = False) -> Boolean:
 
 
 SUBJECT: Mapping[str, Field] = {
-    "ou": Texts("Organizational units."),
-    "organization": Texts("Organizations."),
-    "country": Texts("Countries, each of two letters."),
-    "locality": Texts("Cities."),
-    "province": Texts("Provinces or states."),
-    "street_address": Texts("Street addresses."),
-    "postal_code": Texts("Postal codes."),
+    "ou": Texts("The organizational units (OU) of the subject."),
+    "organization": Texts("The organizations (O) of the subject."),
+    "country": Texts("The countries (C) of the subject, as two-letter codes."),
+    "locality": Texts("The localities (L) of the subject."),
+    "province": Texts("The provinces or states (ST) of the subject."),
+    "street_address": Texts("The street addresses of the subject."),
+    "postal_code": Texts("The postal codes of the subject."),
 }
 
 MEMBERS: Mapping[str, Field] = {
-    "issuer_ref": Text("The issuer that signs, by id or name.", default="default"),
-    "ttl": Duration("How long a certificate is valid; what the mount says when 0.", default=0),
-    "max_ttl": Duration("How long requests may ask for.", default=0),
-    "not_after": Text("When each certificate ends, in place of ttl: 2027-01-31T00:00:00Z."),
-    "not_before_duration": Duration("How long before now it begins, for clocks that are late.", default=30),
-    "allow_localhost": flag("Whether it may be for localhost.", default=True),
-    "allowed_domains": Texts("The domains that it may be for, as the members below say."),
-    "allowed_domains_template": flag("Whether these name facts of who asks, such as {{identity.entity.name}}."),
-    "allow_bare_domains": flag("Whether it may be for such a domain itself."),
-    "allow_subdomains": flag("Whether it may be for what is below one."),
-    "allow_glob_domains": flag("Whether a * in them stands for anything."),
-    "allow_wildcard_certificates": flag("Whether it may be for *.example.com.", default=True),
-    "allow_any_name": flag("Whether it may be for anything."),
-    "allow_token_displayname": flag("Whether it may be for the display name of the token."),
-    "enforce_hostnames": flag("Whether names must be those of hosts.", default=True),
-    "allow_ip_sans": flag("Whether it may be for addresses.", default=True),
-    "allowed_uri_sans": Texts("The URIs that it may be for; a * stands for anything."),
-    "allowed_uri_sans_template": flag("Whether these name facts of who asks."),
-    "allowed_other_sans": Texts("Other names that it may be for, as OID;UTF8:TEXT; a * stands for anything."),
-    "allowed_serial_numbers": Texts("Serial numbers that a subject may have; a * stands for anything."),
-    "allowed_user_ids": Texts("User ids that a subject may have; a * stands for anything."),
-    "server_flag": flag("Whether it is for servers.", default=True),
-    "client_flag": flag("Whether it is for clients.", default=True),
-    "code_signing_flag": flag("Whether it is for signing code."),
-    "email_protection_flag": flag("Whether it is for mail."),
+    "issuer_ref": Text("The id or name of the signing issuer.", default="default"),
+    "ttl": Duration("The default validity period of certificates. 0 selects the mount's default.", default=0),
+    "max_ttl": Duration("The maximum validity period that a request may specify.", default=0),
+    "not_after": Text("A fixed expiry time for all certificates, instead of ttl, such as 2027-01-31T00:00:00Z."),
+    "not_before_duration": Duration("How far to backdate notBefore, to tolerate clock skew.", default=30),
+    "allow_localhost": flag("Allow certificates for localhost.", default=True),
+    "allowed_domains": Texts("The allowed domains. See allow_bare_domains, allow_subdomains and allow_glob_domains."),
+    "allowed_domains_template": flag("Expand identity templates in allowed_domains, such as {{identity.entity.name}}."),
+    "allow_bare_domains": flag("Allow the domains in allowed_domains themselves."),
+    "allow_subdomains": flag("Allow subdomains of allowed_domains."),
+    "allow_glob_domains": flag("Treat * in allowed_domains as a glob that matches any characters."),
+    "allow_wildcard_certificates": flag("Allow wildcard certificates, such as *.example.com.", default=True),
+    "allow_any_name": flag("Allow any name."),
+    "allow_token_displayname": flag("Allow the display name of the caller's token as a name."),
+    "enforce_hostnames": flag("Allow only valid host names.", default=True),
+    "allow_ip_sans": flag("Allow IP subject alternative names.", default=True),
+    "allowed_uri_sans": Texts("The allowed URI subject alternative names. * matches any characters."),
+    "allowed_uri_sans_template": flag("Expand identity templates in allowed_uri_sans."),
+    "allowed_other_sans": Texts(
+        "The allowed other subject alternative names, as OID;UTF8:TEXT. * matches any characters."
+    ),
+    "allowed_serial_numbers": Texts("The allowed serialNumber attributes of the subject. * matches any characters."),
+    "allowed_user_ids": Texts("The allowed userID attributes of the subject. * matches any characters."),
+    "server_flag": flag("Add the extended key usage for server authentication.", default=True),
+    "client_flag": flag("Add the extended key usage for client authentication.", default=True),
+    "code_signing_flag": flag("Add the extended key usage for code signing."),
+    "email_protection_flag": flag("Add the extended key usage for email protection."),
     "key_type": Text("The type of the key.", choices=(*keys.KEY_TYPES, ANY_KEY), default=keys.USUAL),
-    "key_bits": Integer("Its size; the usual one when 0.", default=0, maximum=8192),
-    "signature_bits": Integer("The size of the hash that is signed; chosen by the issuer's key when 0.", default=0),
-    "use_pss": flag("Whether an RSA issuer signs with PSS."),
+    "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", default=0, maximum=8192),
+    "signature_bits": Integer(
+        "The size of the signature's hash in bits. 0 selects it from the issuer's key.", default=0
+    ),
+    "use_pss": flag("Sign with PSS padding if the issuer has an RSA key."),
     "key_usage": Texts(
-        "What the key may do: DigitalSignature, KeyAgreement, KeyEncipherment, ...",
+        "The key usages: DigitalSignature, KeyAgreement, KeyEncipherment, ...",
         default=("DigitalSignature", "KeyAgreement", "KeyEncipherment"),
     ),
-    "ext_key_usage": Texts("More of what the certificate is for: TimeStamping, OcspSigning, ..."),
-    "ext_key_usage_oids": Texts("The same by object id."),
-    "use_csr_common_name": flag("Whether a request's common name counts.", default=True),
-    "use_csr_sans": flag("Whether its other names count.", default=True),
+    "ext_key_usage": Texts("Additional extended key usages: TimeStamping, OcspSigning, ..."),
+    "ext_key_usage_oids": Texts("Additional extended key usages, as OIDs."),
+    "use_csr_common_name": flag("Take the common name from the CSR.", default=True),
+    "use_csr_sans": flag("Take the subject alternative names from the CSR.", default=True),
     **SUBJECT,
     "generate_lease": flag(
-        "Whether a certificate is revoked with its lease. Thousands of leases cost the cluster much."
+        "Attach a lease to each certificate, and revoke the certificate with its lease. Thousands of leases"
+        " are expensive."
     ),
-    "no_store": flag("Whether certificates are not kept: much faster, and they can be revoked by their text only."),
-    "require_cn": flag("Whether a common name is needed.", default=True),
+    "no_store": flag("Do not store certificates. Issuing is much faster, but revocation needs the certificate itself."),
+    "require_cn": flag("Require a common name.", default=True),
     "cn_validations": Texts(
-        "What a common name may be; disabled for anything.",
+        'The allowed types of common name. "disabled" allows any.',
         default=("email", "hostname"),
         choices=("email", "hostname", "disabled"),
     ),
     "policy_identifiers": PolicyIdentifiers(
-        'Object ids of policies, or what each says: {"oid": "1.2.3", "cps": "https://…", "notice": "…"}.'
+        'Certificate policies: OIDs, or objects such as {"oid": "1.2.3", "cps": "https://…", "notice": "…"}.'
     ),
-    "basic_constraints_valid_for_non_ca": flag("Whether a certificate says that it is no authority."),
+    "basic_constraints_valid_for_non_ca": flag("Add a basic constraints extension with CA:false."),
 }
 
 
@@ -153,11 +158,11 @@ def made(data: Mapping[str, Any]) -> Role:
     """The role that a request describes. Raises InvalidArgument."""
     role = Role(**{name: data[name] for name in MEMBERS} | {"key_type": data["key_type"] or keys.USUAL})
     if 0 < role.max_ttl < role.ttl:
-        raise InvalidArgument("ttl is longer than max_ttl", field="ttl")
+        raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     if role.signature_bits not in SIGNATURE_BITS:
         raise InvalidArgument("signature_bits must be 0, 256, 384 or 512", field="signature_bits")
     if role.generate_lease and role.no_store:
-        raise InvalidArgument("a certificate that is not kept has no lease: choose one", field="no_store")
+        raise InvalidArgument("no_store and generate_lease cannot both be true: choose one", field="no_store")
     bits = role.key_bits if role.key_type == ANY_KEY else keys.bits_of(role.key_type, role.key_bits)
     return msgspec.structs.replace(role, key_bits=bits)
 

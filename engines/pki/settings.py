@@ -16,25 +16,23 @@ from holdfast.engines.pki.signing import URLS
 from holdfast.proto.errors import InvalidArgument
 
 PLACES: Mapping[str, Field] = {
-    **{name: Texts(f"URLs: {name.replace('_', ' ')}.", default=None) for name in URLS},
-    "enable_templating": Boolean(
-        "Whether {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} stand for something."
-    ),
+    **{name: Texts(f"The URLs of the {name.replace('_', ' ')}.", default=None) for name in URLS},
+    "enable_templating": Boolean("Expand {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} in the URLs."),
 }
 CRL: Mapping[str, Field] = {
-    "expiry": Duration("How long a list is valid."),
-    "disable": Boolean("Whether lists are empty."),
-    "ocsp_disable": Boolean("Whether nothing is answered by OCSP."),
-    "ocsp_expiry": Duration("How long such an answer is valid."),
-    "auto_rebuild": Boolean("Whether a list changes only when its time is nearly over."),
-    "auto_rebuild_grace_period": Duration("How long before."),
-    "enable_delta": Boolean("Whether there are lists of what was revoked since."),
-    "delta_rebuild_interval": Duration("How often they may be made: they are always current here."),
-    "max_crl_entries": Integer("Taken for the sake of scripts: lists are whole.", maximum=2**31),
+    "expiry": Duration("The validity period of a CRL."),
+    "disable": Boolean("Serve empty CRLs."),
+    "ocsp_disable": Boolean("Disable the OCSP responder."),
+    "ocsp_expiry": Duration("The validity period of an OCSP response."),
+    "auto_rebuild": Boolean("Rebuild the CRL only shortly before it expires, instead of on each revocation."),
+    "auto_rebuild_grace_period": Duration("How long before its expiry a CRL is rebuilt."),
+    "enable_delta": Boolean("Serve delta CRLs, which list the revocations since the last complete CRL."),
+    "delta_rebuild_interval": Duration("Accepted for compatibility: delta CRLs are always current."),
+    "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", maximum=2**31),
 }
 CLUSTER: Mapping[str, Field] = {
-    "path": Text("The mount's address, such as https://vault.example.com/v1/pki.", default=None),
-    "aia_path": Text("The same without TLS, for those who check certificates.", default=None),
+    "path": Text("The mount's URL, such as https://vault.example.com/v1/pki.", default=None),
+    "aia_path": Text("The mount's URL without TLS, for clients that fetch issuers and CRLs.", default=None),
 }
 _CRL = {
     "expiry": "expiry_s", "disable": "disabled", "ocsp_disable": "ocsp_disabled", "ocsp_expiry": "ocsp_expiry_s",
@@ -82,11 +80,13 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
     changes = {member: ctx.data[name] for name, member in _CRL.items() if ctx.data[name] is not None}
     changed: CrlSettings = msgspec.structs.replace(settings.crl, **changes, since=int(ctx.now.timestamp()))
     if changed.expiry_s < 60 or changed.ocsp_expiry_s < 60:
-        raise InvalidArgument("lists and answers are valid for a minute at least", field="expiry")
+        raise InvalidArgument("expiry and ocsp_expiry must be at least one minute", field="expiry")
     if changed.auto_rebuild and changed.grace_s >= changed.expiry_s:
-        raise InvalidArgument("auto_rebuild_grace_period is shorter than expiry", field="auto_rebuild_grace_period")
+        raise InvalidArgument(
+            "auto_rebuild_grace_period must be shorter than expiry", field="auto_rebuild_grace_period"
+        )
     if changed.delta and not changed.auto_rebuild:
-        raise InvalidArgument("enable_delta wants auto_rebuild=true", field="enable_delta")
+        raise InvalidArgument("enable_delta requires auto_rebuild=true", field="enable_delta")
     _store(view, settings, crl=changed)
     return await read_crl(ctx, view)
 

@@ -19,13 +19,15 @@ from holdfast.proto.errors import InvalidArgument
 URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
 
 FORMAT: Mapping[str, Field] = {
-    "format": Text("How certificates are written.", choices=("pem", "der", "pem_bundle"), default="pem"),
-    "private_key_format": Text("How the key is written: in its type's own form, or pkcs8.", choices=("der", "pkcs8")),
-    "remove_roots_from_chain": Boolean("Whether ca_chain ends below the root.", default=False),
+    "format": Text("The encoding of the returned certificates.", choices=("pem", "der", "pem_bundle"), default="pem"),
+    "private_key_format": Text(
+        "The encoding of the private key: der (the key type's own format) or pkcs8.", choices=("der", "pkcs8")
+    ),
+    "remove_roots_from_chain": Boolean("Omit root certificates from ca_chain.", default=False),
 }
 VALID: Mapping[str, Field] = {
-    "ttl": Duration("How long it is valid."),
-    "not_after": Text("When it ends, in place of ttl: 2027-01-31T00:00:00Z."),
+    "ttl": Duration("The validity period of the certificate."),
+    "not_after": Text("The expiry time, instead of ttl, such as 2027-01-31T00:00:00Z."),
 }
 
 
@@ -74,18 +76,20 @@ def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str])
     most = min(role.max_ttl or longest, longest)
     now, fixed = int(ctx.now.timestamp()), ctx.data.get("not_after") or ""
     if fixed and ctx.data.get("ttl"):
-        raise InvalidArgument("ttl and not_after say two things: send one of them", field="not_after")
+        raise InvalidArgument("ttl and not_after conflict: send only one of them", field="not_after")
     if role.not_after:
         ends = read_time(role.not_after)
     elif fixed:
         ends = read_time(fixed)
         if role.max_ttl and ends > now + role.max_ttl:
             ends = now + role.max_ttl
-            warnings.append(f"not_after is later than the role allows: it ends in {role.max_ttl} seconds")
+            warnings.append(
+                f"not_after is later than the role allows: the certificate expires in {role.max_ttl} seconds"
+            )
     else:
         asked = ctx.data.get("ttl") or 0
         if asked > most:
-            warnings.append(f"ttl is longer than the longest that is allowed: it is {most} seconds")
+            warnings.append(f"ttl is longer than the allowed maximum and was reduced to {most} seconds")
         ends = now + min(asked or role.ttl or ctx.mount_ttl_s or ctx.longest_ttl_s, most)
     if ends <= now:
         raise InvalidArgument("not_after is in the past", field="not_after")
@@ -100,8 +104,8 @@ def within(issuer: Issuer, ends: int) -> int:
     if issuer.beyond == "truncate":
         return own
     raise InvalidArgument(
-        "the certificate would be valid for longer than its issuer: ask for a shorter ttl, or have the issuer say "
-        "leaf_not_after_behavior=truncate",
+        "the certificate would be valid for longer than its issuer: request a shorter ttl, or set"
+        " leaf_not_after_behavior=truncate on the issuer",
         field="ttl",
     )
 
@@ -125,7 +129,9 @@ async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
         "{{issuer_id}}": issuer_id, "{{cluster_path}}": settings.path, "{{cluster_aia_path}}": settings.aia_path,
     }  # fmt: skip
     if not (settings.path and settings.aia_path) and any("{{cluster" in one for one in _places(urls)):
-        raise InvalidArgument("the URLs name the mount's address, which is not there: write it to config/cluster")
+        raise InvalidArgument(
+            "the URL templates use the mount's URL, which is not configured: write it to config/cluster"
+        )
     return Urls(
         **{name: tuple(_filled(one, facts) for one in getattr(urls, name)) for name in URLS}, templating=True
     )  # fmt: skip

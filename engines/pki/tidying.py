@@ -21,15 +21,17 @@ PAGE = 200
 """How many certificates one piece of work looks at."""
 
 WHAT: Mapping[str, Field] = {
-    "tidy_cert_store": Boolean("Whether certificates that have ended are removed.", default=False),
-    "tidy_revoked_certs": Boolean("Whether their revocations leave the lists.", default=False),
-    "safety_buffer": Duration("How long after their end.", default=AutoTidy().safety_s),
-    "tidy_acme": Boolean("Whether accounts of ACME are removed whose certificates have all ended.", default=False),
-    "acme_account_safety_buffer": Duration("How long after that.", default=AutoTidy().account_safety_s),
+    "tidy_cert_store": Boolean("Remove expired certificates from storage.", default=False),
+    "tidy_revoked_certs": Boolean("Remove expired certificates from the CRLs.", default=False),
+    "safety_buffer": Duration("How long after its expiry a certificate is removed.", default=AutoTidy().safety_s),
+    "tidy_acme": Boolean("Remove ACME accounts whose certificates have all expired.", default=False),
+    "acme_account_safety_buffer": Duration(
+        "How long after the expiry of its certificates an ACME account is removed.", default=AutoTidy().account_safety_s
+    ),
 }
 AUTOMATIC: Mapping[str, Field] = {
-    "enabled": Boolean("Whether it is done by itself.", default=None),
-    "interval_duration": Duration("How often."),
+    "enabled": Boolean("Enable automatic tidying.", default=None),
+    "interval_duration": Duration("The interval between automatic tidy operations."),
     **{name: type(one)(one.help, default=None) for name, one in WHAT.items()},
 }
 _MEMBERS = {
@@ -61,19 +63,19 @@ async def begin(ctx: HandlerContext, view: StorageView) -> Response:
     """Begin, unless it goes on already."""
     data, latest = ctx.data, await records.find(view, "tidy", Tidying)
     if latest is not None and not latest.finished:
-        return Response(warnings=("it is being tidied already: see tidy-status",))
+        return Response(warnings=("a tidy operation is already running: see tidy-status",))
     started = _begun(AutoTidy(**{_MEMBERS[name]: data[name] for name in WHAT}), ctx.now)
     if not started.left:
-        return Response(warnings=("nothing to do: say tidy_cert_store, tidy_revoked_certs or tidy_acme=true",))
+        return Response(warnings=("nothing to do: set tidy_cert_store, tidy_revoked_certs or tidy_acme to true",))
     records.save(view, "tidy", started)
-    return Response(warnings=("it has begun, and goes on by itself: see tidy-status",))
+    return Response(warnings=("the tidy operation has started in the background: see tidy-status",))
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
     """Leave the rest."""
     latest = await records.find(view, "tidy", Tidying)
     if latest is None or latest.finished:
-        return Response(warnings=("nothing is being tidied",))
+        return Response(warnings=("no tidy operation is running",))
     records.save(view, "tidy", msgspec.structs.replace(latest, finished=int(ctx.now.timestamp())))
     return await status(ctx, view)
 

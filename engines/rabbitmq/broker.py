@@ -53,7 +53,7 @@ class Broker:
         found = _server(connection).ask("GET", "/api/whoami", until=until).data
         tags = found.get("tags", "") if isinstance(found, dict) else ""
         if _ADMINISTRATOR not in (tags.split(",") if isinstance(tags, str) else tags):
-            raise FailedPrecondition(f"the user may make no others: RabbitMQ has them tagged {_ADMINISTRATOR}")
+            raise FailedPrecondition(f"the user cannot create other users: give it the RabbitMQ tag {_ADMINISTRATOR}")
 
     def make_user(self, connection: Connection, role: Role, name: str, password: str, until: Deadline) -> None:
         """A user with what the role gives."""

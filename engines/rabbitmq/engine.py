@@ -63,7 +63,7 @@ class Permissions(JsonText):
             inner = (
                 '{"amq.topic": {"write": ".*", "read": ".*"}}' if self.depth > 1 else '{"write": ".*", "read": ".*"}'
             )
-            raise InvalidArgument(f'{name} must be such as {{"/": {inner}}}', field=name)
+            raise InvalidArgument(f'{name} must look like {{"/": {inner}}}', field=name)
         return found
 
 
@@ -84,22 +84,24 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _CONNECTION: Mapping[str, Field] = {
-    "connection_uri": Text("The management API, such as https://rabbitmq.example.com:15671.", required=True),
-    "username": Text("An administrator of RabbitMQ.", required=True),
-    "password": Text("Their password. It is never shown.", required=True, secret=True),
-    "certificate": Text("Whom to trust, in PEM; the system's authorities when empty.", bytes_max=64 * 1024),
-    "verify_connection": Boolean("Whether it is tried before it is stored.", default=True),
-    "username_template": Text("What the names of users are made of.", bytes_max=2048),
-    "password_policy": Text("The password policy for all passwords."),
+    "connection_uri": Text("The URL of the management API, such as https://rabbitmq.example.com:15671.", required=True),
+    "username": Text("The name of a RabbitMQ administrator.", required=True),
+    "password": Text("The administrator's password. It is never returned.", required=True, secret=True),
+    "certificate": Text(
+        "The CA certificates to trust, in PEM. If empty, the system's CAs are used.", bytes_max=64 * 1024
+    ),
+    "verify_connection": Boolean("Verify the connection before storing it.", default=True),
+    "username_template": Text("The template for the names of dynamic users.", bytes_max=2048),
+    "password_policy": Text("The password policy for generated passwords."),
 }
 _LEASE: Mapping[str, Field] = {
-    "ttl": Duration("How long a user lives at first.", default=0),
-    "max_ttl": Duration("How long it may be renewed.", default=0),
+    "ttl": Duration("The initial TTL of a user's lease.", default=0),
+    "max_ttl": Duration("The maximum TTL of a user's lease, including renewals.", default=0),
 }
 _ROLE: Mapping[str, Field] = {
-    "tags": Text("Tags of users, separated by commas, such as management."),
-    "vhosts": Permissions("What users may do, by virtual host, in JSON.", depth=1),
-    "vhost_topics": Permissions("The same for routing keys, by virtual host and exchange.", depth=2),
+    "tags": Text("Comma-separated RabbitMQ tags for users, such as management."),
+    "vhosts": Permissions("The permissions of users by virtual host, in JSON.", depth=1),
+    "vhost_topics": Permissions("The topic permissions of users by virtual host and exchange, in JSON.", depth=2),
 }
 
 
@@ -110,7 +112,7 @@ class RabbitmqEngine:
     """Stateless: everything is in the view. broker: RabbitMQ."""
 
     type = "rabbitmq"
-    help = "Users of RabbitMQ that end with their lease, with the meanings of Vault's engine."
+    help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
 
     def __init__(self, broker: Broker | None = None) -> None:
         self._broker = broker or Broker()
@@ -121,22 +123,29 @@ class RabbitmqEngine:
         return (
             PathSpec(
                 CONNECTION,
-                {Operation.UPDATE: OperationSpec(self.write_connection, "Write it anew.", _CONNECTION)},
-                "Where RabbitMQ is.",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.write_connection, "Create or replace the connection.", _CONNECTION
+                    )
+                },
+                "The connection to RabbitMQ.",
             ),
             PathSpec(
                 LEASE,
                 {
-                    Operation.READ: OperationSpec(self.read_lease, "Read it."),
-                    Operation.UPDATE: OperationSpec(self.write_lease, "Write it.", _LEASE),
+                    Operation.READ: OperationSpec(self.read_lease, "Read the lease configuration."),
+                    Operation.UPDATE: OperationSpec(self.write_lease, "Write the lease configuration.", _LEASE),
                 },
-                "How long users live.",
+                "The lease TTLs of dynamic users.",
             ),
-            *_ROLES.record_paths(OperationSpec(self.write_role, "Write it anew.", _ROLE), "What users may do."),
+            *_ROLES.record_paths(
+                OperationSpec(self.write_role, "Create or replace the role.", _ROLE),
+                "A role: the tags and permissions of dynamic users.",
+            ),
             PathSpec(
                 "creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Have one made.", writes=True, in_turn=False)},
-                "Users of RabbitMQ.",
+                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, in_turn=False)},
+                "Generates dynamic RabbitMQ credentials.",
                 captures=_ROLES.captures,
             ),
         )
@@ -166,7 +175,7 @@ class RabbitmqEngine:
         """In seconds."""
         lease = await find(view, LEASE, Lease)
         if lease is None:
-            raise NotFound("there is no configuration of leases")
+            raise NotFound("no lease configuration exists")
         return Response(data={"ttl": lease.ttl, "max_ttl": lease.max_ttl})
 
     async def write_lease(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -177,7 +186,7 @@ class RabbitmqEngine:
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Write a role anew. What is not said may not be done."""
         if not ctx.data["tags"] and not ctx.data["vhosts"]:
-            raise InvalidArgument("send tags or vhosts: a user without them can do nothing", field="vhosts")
+            raise InvalidArgument("send tags or vhosts: a user without either has no permissions", field="vhosts")
         nothing = dict.fromkeys(_MAY, "")
         vhosts = {vhost: {**nothing, **may} for vhost, may in (ctx.data["vhosts"] or {}).items()}
         topics = {
@@ -219,5 +228,5 @@ class RabbitmqEngine:
 async def _connection(view: StorageView) -> Connection:
     connection = await find(view, CONNECTION, Connection)
     if connection is None:
-        raise FailedPrecondition("there is no connection: write one to config/connection")
+        raise FailedPrecondition("no connection is configured: write one to config/connection")
     return connection

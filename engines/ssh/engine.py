@@ -39,27 +39,32 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 _PEM_BYTES_MAX = 16 * 1024
 
 _KEY_TYPE = Text("The type of the new key.", choices=keys.KEY_TYPES)
-_KEY_BITS = Integer("Its length in bits, where the type leaves a choice.", maximum=16384, default=0)
+_KEY_BITS = Integer("The key size in bits, for key types that have several sizes.", maximum=16384, default=0)
 _AUTHORITY: Mapping[str, Field] = {
-    "generate_signing_key": Boolean("Whether the key is made here; else it comes with private_key."),
-    "private_key": Text("A key that was made elsewhere.", bytes_max=_PEM_BYTES_MAX, secret=True),
-    "public_key": Text("Its public half; what it is, is worked out.", bytes_max=_PEM_BYTES_MAX),
+    "generate_signing_key": Boolean("Generate the CA key. Otherwise send it in private_key."),
+    "private_key": Text("An existing CA private key to import.", bytes_max=_PEM_BYTES_MAX, secret=True),
+    "public_key": Text("The CA public key. Optional: it is derived from private_key.", bytes_max=_PEM_BYTES_MAX),
     "key_type": _KEY_TYPE,
     "key_bits": _KEY_BITS,
 }
 _CERTIFICATE: Mapping[str, Field] = {
-    "valid_principals": Texts("The users, or hosts, that it is for."),
-    "cert_type": Text("For a user or a host; a user by default.", choices=(USER, HOST)),
-    "ttl": Duration("How long it is valid."),
-    "key_id": Text("What sshd logs of it.", bytes_max=1024),
-    "critical_options": Metadata("Such as force-command and source-address."),
-    "extensions": Metadata("Such as permit-pty."),
+    "valid_principals": Texts("The user names or host names for which the certificate is valid."),
+    "cert_type": Text("The certificate type. Defaults to user.", choices=(USER, HOST)),
+    "ttl": Duration("The validity period of the certificate."),
+    "key_id": Text("The key id of the certificate, which sshd logs.", bytes_max=1024),
+    "critical_options": Metadata("Critical options, such as force-command and source-address."),
+    "extensions": Metadata("Extensions, such as permit-pty."),
 }
-_SIGN = {"public_key": Text("The key, as in a .pub file.", bytes_max=_PEM_BYTES_MAX, required=True), **_CERTIFICATE}
+_SIGN = {
+    "public_key": Text("The public key to sign, as in a .pub file.", bytes_max=_PEM_BYTES_MAX, required=True),
+    **_CERTIFICATE,
+}
 _ISSUE = {**_CERTIFICATE, "key_type": _KEY_TYPE, "key_bits": _KEY_BITS}
 _ROLE: Mapping[str, Field] = {
     "key_type": Text(
-        "ca: it signs certificates. otp: it gives one-time passwords.", choices=("ca", "otp"), required=True
+        "ca for a role that signs certificates, or otp for a role that generates one-time passwords.",
+        choices=("ca", "otp"),
+        required=True,
     ),
     **MEMBERS,
     **passwords.MEMBERS,
@@ -102,7 +107,7 @@ class SshEngine:
     """Stateless: everything is in the view."""
 
     type = "ssh"
-    help = "Certificates for SSH users and hosts, with the meanings of Vault's engine."
+    help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
 
     def paths(self) -> Sequence[PathSpec]:
         """See Engine."""
@@ -110,42 +115,47 @@ class SshEngine:
             PathSpec(
                 "config/ca",
                 {
-                    Operation.READ: OperationSpec(self.read_authority, "Read its public key."),
-                    Operation.UPDATE: OperationSpec(self.make_authority, "Make it, or bring its key.", _AUTHORITY),
-                    Operation.DELETE: OperationSpec(self.delete_authority, "Delete it."),
+                    Operation.READ: OperationSpec(self.read_authority, "Read the CA public key."),
+                    Operation.UPDATE: OperationSpec(self.make_authority, "Generate or import the CA key.", _AUTHORITY),
+                    Operation.DELETE: OperationSpec(self.delete_authority, "Delete the CA key."),
                 },
-                "The authority that signs.",
+                "The CA that signs SSH certificates.",
             ),
             PathSpec(
                 "public_key",
-                {Operation.READ: OperationSpec(self.public_key, "Read it as text, for TrustedUserCAKeys.")},
-                "The authority's public key, for everybody.",
+                {
+                    Operation.READ: OperationSpec(
+                        self.public_key, "Read the CA public key as plain text, for TrustedUserCAKeys."
+                    )
+                },
+                "The CA public key. Requires no token.",
                 unauthenticated=True,
             ),
             *_ROLES.record_paths(
-                OperationSpec(self.write_role, "Make it anew.", _ROLE), "What may be signed, and for whom."
+                OperationSpec(self.write_role, "Create or replace a role.", _ROLE),
+                "A role: the rules for certificates or one-time passwords.",
             ),
             PathSpec(
                 "sign/{role}",
                 {Operation.UPDATE: OperationSpec(self.sign, "Sign a public key.", _SIGN, in_turn=False, reads=True)},
-                "Signs keys.",
+                "Signs SSH public keys.",
                 captures=_ROLES.captures,
             ),
             PathSpec(
                 "issue/{role}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self.issue, "Make a key and sign it.", _ISSUE, in_turn=False, reads=True
+                        self.issue, "Generate a key pair and sign its public key.", _ISSUE, in_turn=False, reads=True
                     )
                 },
-                "Makes keys and signs them.",
+                "Issues SSH certificates with new key pairs.",
                 captures=_ROLES.captures,
             ),
             PathSpec(
                 "creds/{role}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self.password, "Draw one.", passwords.CREDENTIAL, in_turn=False, writes=True
+                        self.password, "Generate a one-time password.", passwords.CREDENTIAL, in_turn=False, writes=True
                     )
                 },
                 "One-time passwords for a server.",
@@ -153,18 +163,24 @@ class SshEngine:
             ),
             PathSpec(
                 "verify",
-                {Operation.UPDATE: OperationSpec(passwords.verify, "Whom it is for, once.", passwords.VERIFY)},
-                "Where servers ask about a one-time password.",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        passwords.verify,
+                        "Verify and consume a one-time password, and return its user and server.",
+                        passwords.VERIFY,
+                    )
+                },
+                "The endpoint at which servers verify one-time passwords.",
                 unauthenticated=True,
             ),
             PathSpec(
                 "lookup",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self.lookup, "The roles that give some.", passwords.LOOKUP, reads=True
+                        self.lookup, "List the OTP roles that cover an IP address.", passwords.LOOKUP, reads=True
                     )
                 },
-                "Which roles give one-time passwords for a server.",
+                "Finds the roles that generate one-time passwords for a server.",
             ),
         )
 
@@ -185,23 +201,25 @@ class SshEngine:
         try:
             authority = await _authority(view)
         except InvalidArgument:
-            raise NotFound("there is no authority") from None
+            raise NotFound("no CA is configured") from None
         return Response(raw=RawBody(content_type="text/plain", body=f"{authority.public}\n".encode()))
 
     async def make_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Make it, or bring its key."""
         data = ctx.data
         if await view.get("ca") is not None:
-            raise FailedPrecondition("there is an authority: delete it first, if nothing is to trust it any more")
+            raise FailedPrecondition(
+                "a CA is already configured: delete it first, if no server needs to trust it any more"
+            )
         if data["private_key"]:
             private = await ctx.compute(keys.read_private, data["private_key"])
         elif data["generate_signing_key"] is False:
-            raise InvalidArgument("private_key is missing: send one, or have it made here", field="private_key")
+            raise InvalidArgument("private_key is missing: send one, or set generate_signing_key", field="private_key")
         else:
             private = await ctx.compute(keys.new_key, data["key_type"] or "rsa", data["key_bits"])
         authority = Authority(private=private, public=keys.public_of(private))
         if data["public_key"] and keys.line_of(keys.read_public(data["public_key"])) != authority.public:
-            raise InvalidArgument("public_key is not that of private_key", field="public_key")
+            raise InvalidArgument("public_key does not match private_key", field="public_key")
         save(view, "ca", authority)
         return Response(data=None if data["private_key"] else {"public_key": authority.public})
 
@@ -252,11 +270,11 @@ async def _signed(ctx: HandlerContext, view: StorageView, role: Role, public_key
     """What a role signs of a public key. Raises InvalidArgument."""
     data, kind = ctx.data, ctx.data["cert_type"] or USER
     if not (role.allow_host_certificates if kind == HOST else role.allow_user_certificates):
-        raise InvalidArgument(f"the role signs no certificates for a {kind}", field="cert_type")
+        raise InvalidArgument(f"the role does not allow {kind} certificates", field="cert_type")
     public = keys.read_public(public_key)
     keys.check_length(public, role.allowed_user_key_lengths)
     if data["key_id"] and not role.allow_user_key_ids:
-        raise InvalidArgument("the role chooses the key_id itself", field="key_id")
+        raise InvalidArgument("the role does not allow setting key_id", field="key_id")
     named = principals(role, kind, data["valid_principals"], ctx.caller)
     longest_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
     ttl_s = seconds(role, data["ttl"], ctx.mount_ttl_s or longest_s, longest_s)
@@ -311,7 +329,7 @@ def _shown(role: Role | PasswordRole) -> dict[str, Any]:
 async def _authority(view: StorageView) -> Authority:
     authority = await find(view, "ca", Authority)
     if authority is None:
-        raise InvalidArgument("there is no authority: make it at config/ca")
+        raise InvalidArgument("no CA is configured: create one at config/ca")
     return authority
 
 
@@ -319,5 +337,7 @@ async def _role(ctx: HandlerContext, view: StorageView, kind: type[T]) -> T:
     """The role of a request. Raises InvalidArgument, also for one of another kind."""
     role = await _ROLES.load(ctx, view)
     if not isinstance(role, kind):
-        raise InvalidArgument(f"this role is for something else: its key_type is {_kind(role)}", field="role")
+        raise InvalidArgument(
+            f"this role cannot be used for this operation: its key_type is {_kind(role)}", field="role"
+        )
     return role

@@ -45,9 +45,9 @@ class Lengths(Field):
             for many in given.values()
             for one in many
         ):
-            raise InvalidArgument(f"{name} must be lengths by type, such as rsa=4096", field=name)
+            raise InvalidArgument(f"{name} must map key types to lengths, such as rsa=4096", field=name)
         if not given.keys() <= _TYPES.keys():
-            raise InvalidArgument(f"{name} may name {', '.join(KEY_TYPES)}", field=name)
+            raise InvalidArgument(f"the key types in {name} must be among {', '.join(KEY_TYPES)}", field=name)
         return {key: tuple(many) for key, many in given.items()}
 
     def schema(self) -> dict[str, Any]:
@@ -63,11 +63,11 @@ def new_key(key_type: str, bits: int) -> bytes:
         key = ed25519.Ed25519PrivateKey.generate()
     elif family == "ec":
         if (curve_bits or bits or 256) not in _CURVES:
-            raise InvalidArgument("key_bits of an elliptic curve must be 256, 384 or 521", field="key_bits")
+            raise InvalidArgument("key_bits of an ECDSA key must be 256, 384 or 521", field="key_bits")
         key = ec.generate_private_key(_CURVES[curve_bits or bits or 256]())
     else:
         if (bits or 4096) not in RSA_BITS:
-            raise InvalidArgument("key_bits of RSA must be 2048, 3072 or 4096", field="key_bits")
+            raise InvalidArgument("key_bits of an RSA key must be 2048, 3072 or 4096", field="key_bits")
         key = rsa.generate_private_key(65537, bits or 4096)
     return _der(key)
 
@@ -131,7 +131,7 @@ def check_length(public: SshPublicKey, allowed: Mapping[str, tuple[int, ...]]) -
         fits = bits == curve_bits if curve_bits else bool({0, bits} & {*lengths})
         if named == family and (fits or family == "ed25519"):
             return
-    raise InvalidArgument("the role signs no keys of this type and length", field="public_key")
+    raise InvalidArgument("the role does not allow keys of this type and length", field="public_key")
 
 
 def certificate(

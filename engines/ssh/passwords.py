@@ -21,16 +21,18 @@ ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
 """How `vault-ssh-helper -verify-only` tries its way here."""
 
 MEMBERS: Mapping[str, Field] = {
-    "cidr_list": Networks("The networks of the servers that a password may be for."),
-    "exclude_cidr_list": Networks("Those among them that it may not be for."),
-    "port": Integer("Of the server, for who asks.", minimum=1, maximum=65_535, default=22),
+    "cidr_list": Networks("The networks of the servers for which passwords may be generated."),
+    "exclude_cidr_list": Networks("Networks to exclude from cidr_list."),
+    "port": Integer(
+        "The SSH port, which is returned to the client with the password.", minimum=1, maximum=65_535, default=22
+    ),
 }
 CREDENTIAL: Mapping[str, Field] = {
-    "ip": Text("The server's address.", required=True),
-    "username": Text("The user there; the role's default without one."),
+    "ip": Text("The server's IP address.", required=True),
+    "username": Text("The user name on the server. Defaults to the role's default_user."),
 }
-VERIFY = {"otp": Text("The password.", required=True, secret=True)}
-LOOKUP = {"ip": Text("The server's address.", required=True)}
+VERIFY = {"otp": Text("The one-time password.", required=True, secret=True)}
+LOOKUP = {"ip": Text("The server's IP address.", required=True)}
 
 
 class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
@@ -65,7 +67,7 @@ class Password(msgspec.Struct, frozen=True, kw_only=True):
 def role_of(data: Mapping[str, Any]) -> PasswordRole:
     """The role that a request describes. Raises InvalidArgument."""
     if not data["default_user"]:
-        raise InvalidArgument("default_user is missing: a role for passwords needs one", field="default_user")
+        raise InvalidArgument("default_user is missing: an OTP role requires it", field="default_user")
     return PasswordRole(**{name: data[name] for name in ("allowed_users", "default_user", *MEMBERS)})
 
 
@@ -73,7 +75,7 @@ async def password(ctx: HandlerContext, view: StorageView, role: PasswordRole) -
     """A new password, with a lease that ends it."""
     ip, username = address(ctx.data["ip"]), ctx.data["username"] or role.default_user
     if not role.serves(ip):
-        raise InvalidArgument("the role gives no passwords for this server", field="ip")
+        raise InvalidArgument("the role does not allow this IP address", field="ip")
     if username != role.default_user and "*" not in role.allowed_users and username not in role.allowed_users:
         raise InvalidArgument("the role does not allow this username", field="username")
     key = str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
@@ -90,11 +92,11 @@ async def verify(ctx: HandlerContext, view: StorageView) -> Response:
     path = _path(ctx.data["otp"])
     record = await view.get(path)
     if record is None:
-        raise InvalidArgument("there is no such password: it was used, or its time is over", field="otp")
+        raise InvalidArgument("the one-time password is unknown, already used or expired", field="otp")
     try:
         found = msgspec.msgpack.decode(record, type=Password)
     except MALFORMED:
-        raise Corruption("a password's record does not parse: restore this node from its peers") from None
+        raise Corruption("a one-time password's record is corrupt: restore this node from its peers") from None
     view.delete(path)
     return Response(data={"ip": found.ip, "role_name": found.role_name, "username": found.username})
 

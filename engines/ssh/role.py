@@ -55,29 +55,31 @@ def _flag(text: str) -> Boolean:
 
 
 MEMBERS: Mapping[str, Field] = {
-    "allow_user_certificates": _flag("Whether certificates for users are signed."),
-    "allow_host_certificates": _flag("Whether certificates for hosts are signed."),
-    "allowed_users": Texts("The users that a certificate may be for; * for any."),
-    "allowed_users_template": _flag("Whether these name facts of who asks, such as {{identity.entity.name}}."),
-    "default_user": Text("The user, when a request names none. It has to be allowed, too."),
-    "default_user_template": _flag("Whether that names facts of who asks."),
-    "allowed_domains": Texts("The domains whose hosts a certificate may be for; * for any."),
-    "allowed_domains_template": _flag("Whether these name facts of who asks."),
-    "allow_bare_domains": _flag("Whether a certificate may be for such a domain itself."),
-    "allow_subdomains": _flag("Whether it may be for what is below one."),
-    "allow_empty_principals": _flag("Whether it may be for nobody by name, and so for everybody."),
-    "allow_user_key_ids": _flag("Whether requests may choose the key id, which sshd logs."),
-    "key_id_format": Text("The key id, of {{token_display_name}}, {{role_name}} and {{public_key_hash}}."),
-    "allowed_critical_options": Texts("The critical options that requests may set; any without one."),
-    "default_critical_options": Metadata("Those of requests that set none.", default={}),
-    "allowed_extensions": Texts("The extensions that requests may set; * for any."),
-    "default_extensions": Metadata("Those of requests that set none, such as permit-pty.", default={}),
-    "default_extensions_template": _flag("Whether their values name facts of who asks."),
-    "allowed_user_key_lengths": Lengths("The types and lengths of keys that are signed; any without one.", default={}),
-    "algorithm_signer": Text("Of an RSA authority.", choices=("default", *ALGORITHMS)),
-    "ttl": Duration("How long a certificate is valid.", default=0),
-    "max_ttl": Duration("How long requests may ask for.", default=0),
-    "not_before_duration": Duration("How long before now it begins, for clocks that are late.", default=30),
+    "allow_user_certificates": _flag("Allow signing user certificates."),
+    "allow_host_certificates": _flag("Allow signing host certificates."),
+    "allowed_users": Texts("The user names that certificates may contain. * allows all."),
+    "allowed_users_template": _flag("Expand identity templates in allowed_users, such as {{identity.entity.name}}."),
+    "default_user": Text("The user name for requests that specify none. It must also be allowed."),
+    "default_user_template": _flag("Expand identity templates in default_user."),
+    "allowed_domains": Texts("The domains that host certificates may contain. * allows all."),
+    "allowed_domains_template": _flag("Expand identity templates in allowed_domains."),
+    "allow_bare_domains": _flag("Allow the domains in allowed_domains themselves."),
+    "allow_subdomains": _flag("Allow subdomains of allowed_domains."),
+    "allow_empty_principals": _flag("Allow certificates without principals, which are valid for any user or host."),
+    "allow_user_key_ids": _flag("Allow requests to set the key id, which sshd logs."),
+    "key_id_format": Text(
+        "The template for the key id, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}."
+    ),
+    "allowed_critical_options": Texts("The critical options that requests may set. If empty, all are allowed."),
+    "default_critical_options": Metadata("The critical options for requests that set none.", default={}),
+    "allowed_extensions": Texts("The extensions that requests may set. * allows all."),
+    "default_extensions": Metadata("The extensions for requests that set none, such as permit-pty.", default={}),
+    "default_extensions_template": _flag("Expand identity templates in the values of default_extensions."),
+    "allowed_user_key_lengths": Lengths("The allowed key types and lengths. If empty, all are allowed.", default={}),
+    "algorithm_signer": Text("The signature algorithm, if the CA has an RSA key.", choices=("default", *ALGORITHMS)),
+    "ttl": Duration("The default validity period of certificates.", default=0),
+    "max_ttl": Duration("The maximum validity period that a request may specify.", default=0),
+    "not_before_duration": Duration("How far to backdate the start of validity, to tolerate clock skew.", default=30),
 }
 
 
@@ -89,7 +91,7 @@ def made(data: Mapping[str, Any]) -> Role:
             field="allow_user_certificates",
         )
     if 0 < data["max_ttl"] < data["ttl"]:
-        raise InvalidArgument("ttl is longer than max_ttl", field="ttl")
+        raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     role = Role(**{name: data[name] for name in MEMBERS})
     for name, uses, texts in (
         ("allowed_users", role.allowed_users_template, role.allowed_users),
@@ -113,7 +115,9 @@ def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> t
     if not wanted:
         if role.allow_empty_principals:
             return ()
-        raise InvalidArgument("valid_principals is missing: say whom the certificate is for", field="valid_principals")
+        raise InvalidArgument(
+            "valid_principals is missing: list the users or hosts that the certificate is for", field="valid_principals"
+        )
     if ANY not in allowed:
         known = _filled(allowed, caller, uses=uses)
         fits = partial(_is_host_of, role) if kind == HOST else str.__eq__

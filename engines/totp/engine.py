@@ -32,21 +32,23 @@ QR_PIXELS_MAX = 2000
 
 _CREATE = {
     "generate": Boolean(
-        "Whether the key is made here, for checking codes; else it comes with key or url.", default=False
+        "Generate the key, to act as a TOTP provider. Otherwise import it with key or url.", default=False
     ),
-    "exported": Boolean("Whether the answer shows a key that is made here: nothing else ever does.", default=True),
-    "key_size": Integer("Of a key that is made here, in bytes.", minimum=10, maximum=256, default=20),
-    "qr_size": Integer("The side of its QR code, in pixels at most; 0 for none.", maximum=QR_PIXELS_MAX, default=200),
-    "url": Text("An otpauth:// URL, as services show it in a QR code.", bytes_max=4096, secret=True),
+    "exported": Boolean("Return the generated key in this response. It cannot be read later.", default=True),
+    "key_size": Integer("The size of a generated key in bytes.", minimum=10, maximum=256, default=20),
+    "qr_size": Integer(
+        "The maximum width of the QR code in pixels. 0 returns no QR code.", maximum=QR_PIXELS_MAX, default=200
+    ),
+    "url": Text("An otpauth:// URL, as encoded in a service's QR code.", bytes_max=4096, secret=True),
     "key": Text("The key in base32.", bytes_max=1024, secret=True),
-    "issuer": Text("Who it is for: the service."),
-    "account_name": Text("Whose it is."),
-    "period": Duration("How long a code lasts.", default=30, maximum=86_400),
-    "algorithm": Text("SHA1, SHA256 or SHA512; SHA1 by default.", bytes_max=16),
-    "digits": Integer("Of a code: 6 or 8.", default=6),
-    "skew": Integer("How many periods before and after the present one are taken: 0 or 1.", maximum=1, default=1),
+    "issuer": Text("The name of the service that issues the key."),
+    "account_name": Text("The name of the account that the key belongs to."),
+    "period": Duration("How long each code is valid.", default=30, maximum=86_400),
+    "algorithm": Text("The hash algorithm: SHA1 (the default), SHA256 or SHA512.", bytes_max=16),
+    "digits": Integer("The number of digits in a code: 6 or 8.", default=6),
+    "skew": Integer("How many periods before and after the current one are accepted: 0 or 1.", maximum=1, default=1),
 }
-_CHECK = {"code": Text("The code.", bytes_max=32, required=True, secret=True)}
+_CHECK = {"code": Text("The code to validate.", bytes_max=32, required=True, secret=True)}
 
 
 class _Keys(Folder[Key]):
@@ -68,24 +70,26 @@ class TotpEngine:
     """Stateless: everything is in the view."""
 
     type = "totp"
-    help = "One-time passwords by time: made for other services, or checked for one's own."
+    help = "Time-based one-time passwords (TOTP): generates codes for other services, or validates codes for your own."
 
     def paths(self) -> Sequence[PathSpec]:
         """See Engine."""
         return (
             *_KEYS.record_paths(
-                OperationSpec(self.create, "Make or bring a key.", _CREATE),
-                "A key.",
+                OperationSpec(self.create, "Generate or import a key.", _CREATE),
+                "A TOTP key.",
                 several="The keys.",
-                reading="Read what it is for, without the key itself.",
+                reading="Read the key's settings, without the key itself.",
             ),
             PathSpec(
                 "code/{name}",
                 {
-                    Operation.READ: OperationSpec(self.code, "Read the present code."),
-                    Operation.UPDATE: OperationSpec(self.check, "Check a code, which is taken once.", _CHECK),
+                    Operation.READ: OperationSpec(self.code, "Generate the current code."),
+                    Operation.UPDATE: OperationSpec(
+                        self.check, "Validate a code. Each code is accepted only once.", _CHECK
+                    ),
                 },
-                "Codes.",
+                "Generates and validates TOTP codes.",
                 captures=_KEYS.captures,
             ),
         )
@@ -95,9 +99,7 @@ class TotpEngine:
         data = ctx.data
         if data["generate"]:
             if data["url"] or data["key"]:
-                raise InvalidArgument(
-                    "a key that is made here comes with no key or url: send one or the other", field="key"
-                )
+                raise InvalidArgument("generate cannot be combined with key or url", field="key")
             secret = ctx.random_bytes(data["key_size"])
         elif data["url"]:
             data = {**data, **from_url(data["url"])}
@@ -125,7 +127,7 @@ class TotpEngine:
             return Response(data={"valid": False})
         used = await _used(ctx, view)
         if period in used:
-            raise FailedPrecondition("this code was taken already: wait for the next one")
+            raise FailedPrecondition("this code was already used: wait for the next one")
         left = [one for one in used if one >= key.period_at(ctx.now) - key.skew]
         view.put(f"used/{ctx.fields['name']}", msgspec.msgpack.encode([*left, period]))
         return Response(data={"valid": True})
@@ -142,7 +144,9 @@ def _key(data: Mapping[str, Any], secret: bytes) -> Key:
         raise InvalidArgument("period must be a second or more", field="period")
     for name in ("issuer", "account_name"):
         if data["generate"] and not data[name]:
-            raise InvalidArgument(f"{name} is missing: the app that holds the key shows it", field=name)
+            raise InvalidArgument(
+                f"{name} is missing: it is required with generate, because authenticator apps display it", field=name
+            )
         check_name(data[name], name)
     return Key(
         secret=secret,
@@ -162,4 +166,4 @@ async def _used(ctx: HandlerContext, view: StorageView) -> list[int]:
     try:
         return msgspec.msgpack.decode(record, type=list[int])
     except MALFORMED:
-        raise Corruption("the codes that a key has taken do not parse: restore this node from its peers") from None
+        raise Corruption("the record of a key's used codes is corrupt: restore this node from its peers") from None

@@ -41,32 +41,32 @@ _STEPS_MAX = 200
 _TURN = 10
 """After how many values others have theirs."""
 
-_BY = Text("The transformation, where the role has several.")
-_TWEAK = Base64("What else decides how a value is encoded: 7 bytes in base64.")
-_EXPIRATION = Text("When the token ends: 2027-01-31T00:00:00Z; any for whenever.")
+_BY = Text("The name of the transformation. Required if the role has several.")
+_TWEAK = Base64("The tweak for format-preserving encryption: 7 bytes in base64.")
+_EXPIRATION = Text('The token\'s expiration time, such as 2027-01-31T00:00:00Z, or "any".')
 
 ENCODE: Mapping[str, Field] = {
-    "value": Text("What is encoded.", bytes_max=_VALUE_BYTES_MAX, secret=True),
+    "value": Text("The value to encode.", bytes_max=_VALUE_BYTES_MAX, secret=True),
     "transformation": _BY,
     "tweak": _TWEAK,
-    "ttl": Duration("How long a token lives.", default=0),
-    "expiration": Text("When it ends instead: 2027-01-31T00:00:00Z."),
-    "metadata": Metadata("What is kept with a token.", default=None, bytes_max=4096),
+    "ttl": Duration("The TTL of the token.", default=0),
+    "expiration": Text("The token's expiration time, instead of ttl, such as 2027-01-31T00:00:00Z."),
+    "metadata": Metadata("Metadata to store with the token.", default=None, bytes_max=4096),
 }
 DECODE: Mapping[str, Field] = {
-    "value": Text("What was encoded.", bytes_max=_VALUE_BYTES_MAX),
+    "value": Text("The encoded value.", bytes_max=_VALUE_BYTES_MAX),
     "transformation": _BY,
     "tweak": _TWEAK,
 }
 TOKEN: Mapping[str, Field] = {
-    "value": Text("A token, or a value.", bytes_max=_VALUE_BYTES_MAX, secret=True),
+    "value": Text("A token or a plaintext value, depending on the operation.", bytes_max=_VALUE_BYTES_MAX, secret=True),
     "transformation": _BY,
 }
 FIND: Mapping[str, Field] = {
     **TOKEN,
     "expiration": _EXPIRATION,
-    "min_expiration": Text("The earliest end that counts."),
-    "max_expiration": Text("The latest."),
+    "min_expiration": Text("The earliest expiration time to match."),
+    "max_expiration": Text("The latest expiration time to match."),
 }
 REMOVE: Mapping[str, Field] = {
     "token": Text("The token.", bytes_max=_VALUE_BYTES_MAX, secret=True),
@@ -93,13 +93,15 @@ class _Work:
         name = item["transformation"]
         if not name:
             if len(self.role.transformations) != 1:
-                raise InvalidArgument("the role has several transformations: name one", field="transformation")
+                raise InvalidArgument(
+                    "transformation is required, because the role has several", field="transformation"
+                )
             [name] = self.role.transformations
         if name not in self.known:
             self.known[name] = await self._allowed(name)
         found, key = self.known[name]
         if kind and found.type != kind:
-            raise InvalidArgument(f"this is for transformations of the type {kind}", field="transformation")
+            raise InvalidArgument(f"this operation requires a transformation of type {kind}", field="transformation")
         return name, found, key
 
     async def _allowed(self, name: str) -> tuple[Transformation, Key]:
@@ -108,7 +110,9 @@ class _Work:
         allowed = found is not None and any(matches(pattern, role) for pattern in found.allowed_roles)
         if found is None or name not in self.role.transformations or not allowed:
             raise InvalidArgument(
-                "the role may not use this transformation: both have to name the other", field="transformation"
+                "the role may not use this transformation: it must be in the role's transformations, and the"
+                " role in its allowed_roles",
+                field="transformation",
             )
         key = await find(self.view, f"key/{name}", Key) or Key(secret=b"", tweak=b"")
         return found, key
@@ -126,7 +130,7 @@ def _served(members: Mapping[str, Field], serve: Serve) -> Callable[[HandlerCont
     async def handler(ctx: HandlerContext, view: StorageView) -> Response:
         role = await find(view, f"role/{ctx.fields['role']}", Role) if "/" not in ctx.fields["role"] else None
         if role is None:
-            raise InvalidArgument("there is no such role: make it at role/<name>", field="role")
+            raise InvalidArgument("the role does not exist: create it at role/<name>", field="role")
         work, about = _Work(ctx, view, role, {}, {}), next(iter(members))
 
         async def one(item: Mapping[str, Any]) -> dict[str, Any]:
@@ -159,7 +163,7 @@ async def _encode(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
         whole = templates.formatted(template.pattern, template.encode_format, groups)
         if templates.compiled(template.pattern).fullmatch(whole) is None:
             raise InvalidArgument(
-                "the template's pattern does not match its encode_format, so that nobody could decode it"
+                "the template's pattern does not match its encode_format, so the result could not be decoded"
             )
     return {"encoded_value": whole, **added}
 
@@ -167,7 +171,7 @@ async def _encode(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
 async def _decode(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
     name, found, key = await work.by(item)
     if found.type == MASKING:
-        raise InvalidArgument("what is masked is gone: nobody can decode it", field="transformation")
+        raise InvalidArgument("a masked value cannot be decoded", field="transformation")
     if found.type == TOKENIZATION:
         return {"decoded_value": await Tokens(work.ctx, work.view, name, found, key).value(item["value"])}
     template = await template_of(work.view, found.template)
@@ -193,13 +197,17 @@ def _walked(
         if templates.fits(pattern, whole, spans):
             return whole, groups
     raise InvalidArgument(
-        "the template's pattern matches too few texts of its alphabet: use one of those characters only that it matches"
+        "the template's pattern matches too few strings of its alphabet: use an alphabet of only the"
+        " characters that the pattern matches"
     )
 
 
 async def _cipher(work: _Work, name: str, alphabet: str, key: Key, text: str) -> Ff1:
     if len(text) > _LENGTH_MAX:
-        raise InvalidArgument(f"more than {_LENGTH_MAX} characters are not encrypted so: use transit", field="value")
+        raise InvalidArgument(
+            f"format-preserving encryption supports at most {_LENGTH_MAX} characters: use the transit engine",
+            field="value",
+        )
     if name not in work.ciphers:
         work.ciphers[name] = Ff1(key.secret, await alphabet_of(work.view, alphabet))
     return work.ciphers[name]
@@ -209,18 +217,18 @@ def _tweak(found: Transformation, key: Key, item: Mapping[str, Any]) -> bytes:
     given: bytes = item["tweak"] or b""
     if found.tweak_source == INTERNAL:
         if given:
-            raise InvalidArgument("the transformation has a tweak of its own: send none", field="tweak")
+            raise InvalidArgument("the transformation provides its own tweak: omit tweak", field="tweak")
         return key.tweak
     needed = found.tweak_source == SUPPLIED or given
     if needed and len(given) != TWEAK_BYTES:
-        raise InvalidArgument(f"tweak has to be {TWEAK_BYTES} bytes, in base64", field="tweak")
+        raise InvalidArgument(f"tweak must be {TWEAK_BYTES} bytes in base64", field="tweak")
     return given
 
 
 def _expires(ctx: HandlerContext, item: Mapping[str, Any], max_ttl: int) -> int:
     """When a new token ends, as a Unix time; 0 for never."""
     if item["ttl"] and item["expiration"]:
-        raise InvalidArgument("ttl and expiration say two things: send one of them", field="expiration")
+        raise InvalidArgument("ttl and expiration conflict: send only one of them", field="expiration")
     now = int(ctx.now.timestamp())
     ends = _moment(item["expiration"], "expiration") if item["expiration"] else now + item["ttl"] if item["ttl"] else 0
     if ends and ends <= now:
@@ -245,7 +253,7 @@ async def _validate(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
 async def _metadata(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
     found = await (await work.tokens(item)).find(item["value"])
     if found is None:
-        raise InvalidArgument("there is no such token, or it has ended", field="value")
+        raise InvalidArgument("the token does not exist or has expired", field="value")
     return {"metadata": found.metadata, "expiration_time": tokens.shown(found.expires)}
 
 

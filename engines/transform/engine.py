@@ -53,26 +53,31 @@ R = TypeVar("R", bound=Record)
 _PAGE = 25
 """How many tokens are forgotten in one write, and in one turn of the event loop."""
 
-_FILTER = Text("The names that are wanted; a * stands for anything.", default="*")
-_ROLE: Mapping[str, Field] = {"transformations": Texts("Those that it may use.", default=None)}
+_FILTER = Text("A glob that selects the names to list. * matches any characters.", default="*")
+_ROLE: Mapping[str, Field] = {"transformations": Texts("The transformations that the role may use.", default=None)}
 _TEMPLATE: Mapping[str, Field] = {
     "type": Text("The kind of the pattern.", choices=("regex",), default=None),
-    "pattern": Text("A regular expression of RE2, whose groups are transformed.", bytes_max=4096, default=None),
-    "alphabet": Text("Of which characters that is.", default=None),
-    "encode_format": Text("How an encoded value is written: $1-$2; as it was when empty.", default=None),
-    "decode_formats": Metadata("How a decoded value may be written, by name.", default=None),
+    "pattern": Text("An RE2 regular expression whose capture groups are transformed.", bytes_max=4096, default=None),
+    "alphabet": Text("The name of the alphabet of the transformed characters.", default=None),
+    "encode_format": Text(
+        "The format of an encoded value, such as $1-$2. If empty, the input's format is preserved.", default=None
+    ),
+    "decode_formats": Metadata("Named formats for decoded values.", default=None),
 }
-_COMMON: Mapping[str, Field] = {"allowed_roles": Texts("Roles that may use it; * stands for anything.", default=None)}
-_KEYED: Mapping[str, Field] = {"deletion_allowed": Boolean("Whether it can be deleted, and its key with it.")}
+_COMMON: Mapping[str, Field] = {
+    "allowed_roles": Texts("The roles that may use the transformation. * matches any characters.", default=None)
+}
+_KEYED: Mapping[str, Field] = {"deletion_allowed": Boolean("Allow deleting the transformation and its key.")}
 _TEMPLATES: Mapping[str, Field] = {
-    "template": Text("The template.", default=None),
-    "templates": Texts("The same as a list of one, as Terraform sends it.", default=None),
+    "template": Text("The name of the template.", default=None),
+    "templates": Texts("The template as a list of one name, as Terraform sends it.", default=None),
 }
 _MEMBERS: Mapping[str, Mapping[str, Field]] = {
     FPE: {
         **_TEMPLATES,
         "tweak_source": Text(
-            "Who chooses tweaks: the caller, each encryption, or nobody.", choices=(SUPPLIED, GENERATED, INTERNAL),
+            "The source of the tweak: supplied by the caller, generated for each encryption, or internal.",
+            choices=(SUPPLIED, GENERATED, INTERNAL),
             default=None,
         ),
         **_COMMON,
@@ -80,20 +85,26 @@ _MEMBERS: Mapping[str, Mapping[str, Field]] = {
     },
     MASKING: {
         **_TEMPLATES,
-        "masking_character": Text("What stands in the place of each character.", default=None),
+        "masking_character": Text("The character that replaces each masked character.", default=None),
         **_COMMON,
     },
     TOKENIZATION: {
-        "mapping_mode": Text("default: without the token nobody has the value.", choices=("default",), default=None),
-        "convergent": Boolean("Whether a value has the same token each time."),
-        "max_ttl": Duration("How long a token lives at most."),
-        "stores": Texts("Where tokens are kept: builtin/internal.", choices=("builtin/internal",), default=None),
+        "mapping_mode": Text(
+            "Only default is supported: a value cannot be recovered without its token.",
+            choices=("default",),
+            default=None,
+        ),
+        "convergent": Boolean("Produce the same token for the same value."),
+        "max_ttl": Duration("The maximum TTL of a token."),
+        "stores": Texts(
+            "The token store. Only builtin/internal is supported.", choices=("builtin/internal",), default=None
+        ),
         **_COMMON,
         **_KEYED,
     },
-}  # fmt: skip
+}
 _ANY: Mapping[str, Field] = {
-    "type": Text("fpe, masking or tokenization.", choices=KINDS, default=None),
+    "type": Text("The transformation type: fpe, masking or tokenization.", choices=KINDS, default=None),
     **{name: member for members in _MEMBERS.values() for name, member in members.items()},
 }
 
@@ -102,32 +113,50 @@ class TransformEngine:
     """Stateless: everything is in the view."""
 
     type = "transform"
-    help = "Values that look like what they stand for: encrypted in their format, masked, or tokens."
+    help = "Format-preserving encryption, masking and tokenization."
     period_s = 60.0
 
     def paths(self) -> Sequence[PathSpec]:
         """See Engine."""
         return (
-            *_folder("role", "What somebody may use.", _write_role, _ROLE),
-            *_folder("alphabet", "Characters.", _write_alphabet, {"alphabet": Text("Each once.", bytes_max=2**18)}),
-            *_folder("template", "Which part of a value is transformed.", _write_template, _TEMPLATE),
-            *_folder("transformation", "How values are transformed.", _write_transformation, _ANY),
-            _path("transformations", "The same.", {Operation.LIST: OperationSpec(_list, "List their names.")}),
+            *_folder("role", "A role: the transformations that a client may use.", _write_role, _ROLE),
+            *_folder(
+                "alphabet",
+                "An alphabet: the characters of a transformed value.",
+                _write_alphabet,
+                {"alphabet": Text("The characters of the alphabet, each only once.", bytes_max=2**18)},
+            ),
+            *_folder("template", "A template: which parts of a value are transformed.", _write_template, _TEMPLATE),
+            *_folder("transformation", "A transformation: how values are encoded.", _write_transformation, _ANY),
+            _path("transformations", "The transformations.", {Operation.LIST: OperationSpec(_list, "List the names.")}),
             *(_of_kind(kind) for kind in KINDS),
-            _coding("encode/{role}", "Transforms values.", coding.encode, coding.ENCODE),
-            _coding("decode/{role}", "Gives values back.", coding.decode, coding.DECODE),
-            _coding("decode/{role}/{decode_format}", "Gives a part of values back.", coding.decode, coding.DECODE),
-            _coding("validate/{role}", "Says whether a token is good.", coding.validate, coding.TOKEN),
-            _coding("metadata/{role}", "Shows what is kept with a token.", coding.metadata, coding.TOKEN),
+            _coding("encode/{role}", "Encodes values.", coding.encode, coding.ENCODE),
+            _coding("decode/{role}", "Decodes values.", coding.decode, coding.DECODE),
             _coding(
-                "tokenized/{role}", "Says whether a value has a token.", coding.tokenized, coding.TOKEN,
-                OperationSpec(coding.remove_by_value, "Forget its tokens.", with_batch(coding.FIND), in_turn=False),
+                "decode/{role}/{decode_format}",
+                "Decodes values into one of the template's decode formats.",
+                coding.decode,
+                coding.DECODE,
+            ),
+            _coding("validate/{role}", "Checks whether a token is valid.", coding.validate, coding.TOKEN),
+            _coding("metadata/{role}", "Returns the metadata of a token.", coding.metadata, coding.TOKEN),
+            _coding(
+                "tokenized/{role}",
+                "Checks whether a value has been tokenized.",
+                coding.tokenized,
+                coding.TOKEN,
+                OperationSpec(
+                    coding.remove_by_value, "Delete the tokens of a value.", with_batch(coding.FIND), in_turn=False
+                ),
             ),
             _coding(
-                "tokens/{role}", "Finds the tokens of a value.", coding.lookup, coding.FIND,
-                OperationSpec(coding.remove, "Forget a token.", with_batch(coding.REMOVE), in_turn=False),
+                "tokens/{role}",
+                "Finds the tokens of a value.",
+                coding.lookup,
+                coding.FIND,
+                OperationSpec(coding.remove, "Delete a token.", with_batch(coding.REMOVE), in_turn=False),
             ),
-        )  # fmt: skip
+        )
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Forget some tokens: of a transformation that is gone, or such as have ended."""
@@ -150,18 +179,24 @@ class TransformEngine:
 
 
 def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec]) -> PathSpec:
-    texts = {"name": "Its name.", "role": "The role's name.", "decode_format": "Of the template's decode_formats."}
+    texts = {
+        "name": "The name of the entry.",
+        "role": "The role's name.",
+        "decode_format": "A name from the template's decode_formats.",
+    }
     captures = {name: text for name, text in texts.items() if f"{{{name}" in pattern}
     return PathSpec(pattern, operations, help_, captures=captures)
 
 
 def _folder(folder: str, help_: str, write: Any, members: Mapping[str, Field]) -> tuple[PathSpec, PathSpec]:
     one = {
-        Operation.READ: OperationSpec(_read, "Read it."),
-        Operation.UPDATE: OperationSpec(write, "Make it, or change what is sent.", members),
-        Operation.DELETE: OperationSpec(_delete, "Delete it."),
+        Operation.READ: OperationSpec(_read, "Read the entry."),
+        Operation.UPDATE: OperationSpec(
+            write, "Create or update the entry. Omitted parameters keep their values.", members
+        ),
+        Operation.DELETE: OperationSpec(_delete, "Delete the entry."),
     }
-    listed = {Operation.LIST: OperationSpec(_list, "List their names.", {"filter": _FILTER})}
+    listed = {Operation.LIST: OperationSpec(_list, "List the names.", {"filter": _FILTER})}
     return _path(folder, help_, listed), _path(f"{folder}/{{name...}}", help_, one)
 
 
@@ -169,7 +204,7 @@ def _of_kind(kind: str) -> PathSpec:
     async def write(ctx: HandlerContext, view: StorageView) -> Response:
         return await _write_transformation(msgspec.structs.replace(ctx, data={**ctx.data, "type": kind}), view)
 
-    update = OperationSpec(write, "Make it, or change what is sent.", _MEMBERS[kind])
+    update = OperationSpec(write, "Create or update the entry. Omitted parameters keep their values.", _MEMBERS[kind])
     return _path(f"transformations/{kind}/{{name}}", f"Transformations of the type {kind}.", {Operation.UPDATE: update})
 
 
@@ -193,7 +228,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     folder = ctx.path.removesuffix("s") if ctx.path == "transformations" else ctx.path
     names = [*sorted(_KINDS[folder][1]), *await all_names(view, folder)]
     if not names:
-        raise NotFound("there are none")
+        raise NotFound("no entries exist")
     return Response(data={"keys": [name for name in names if matches(ctx.data.get("filter", "*"), name)]})
 
 
@@ -202,7 +237,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     kind, builtin = _KINDS[folder]
     found = builtin.get(name) or await find(view, ctx.path, kind)
     if found is None:
-        raise NotFound("there is none of this name")
+        raise NotFound("no entry with this name exists")
     shown = msgspec.structs.asdict(found)
     del shown["format"]
     if isinstance(found, Transformation):
@@ -220,7 +255,8 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
         found = await find(view, ctx.path, Transformation)
         if found is not None and found.type != MASKING and not found.deletion_allowed:
             raise InvalidArgument(
-                "its key would be gone, and all that it encoded with it: write deletion_allowed=true first"
+                "deleting the transformation deletes its key, so its encoded values could not be decoded: set"
+                " deletion_allowed=true first"
             )
         view.delete(f"key/{name}")
         if found is not None and found.type == TOKENIZATION:
@@ -235,7 +271,7 @@ def _sent(ctx: HandlerContext) -> dict[str, Any]:
 
 def _check_name(name: str) -> None:
     if "/" in name:
-        raise InvalidArgument("a name has no slash: those with builtin/ are there for good", field="name")
+        raise InvalidArgument("a name must not contain a slash, and builtin/ entries cannot be changed", field="name")
 
 
 async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
@@ -249,10 +285,12 @@ async def _write_alphabet(ctx: HandlerContext, view: StorageView) -> Response:
     _check_name(ctx.fields["name"])
     characters = ctx.data["alphabet"]
     if not 2 <= len(characters) <= RADIX_MAX or len(set(characters)) < len(characters):
-        raise InvalidArgument(f"an alphabet has 2 to {RADIX_MAX} characters, each of them once", field="alphabet")
+        raise InvalidArgument(f"an alphabet must have 2 to {RADIX_MAX} distinct characters", field="alphabet")
     before = await find(view, ctx.path, Alphabet)
     if before is not None and before.alphabet != characters:
-        raise FailedPrecondition("what was encoded could not be decoded any more: make another alphabet")
+        raise FailedPrecondition(
+            "an alphabet cannot be changed, because encoded values could no longer be decoded: create another alphabet"
+        )
     save(view, ctx.path, Alphabet(alphabet=characters))
     return Response()
 
@@ -280,21 +318,26 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
     if not kind:
         raise InvalidArgument("type is missing: fpe, masking or tokenization", field="type")
     if await view.get(f"gone/{name}") is not None:
-        raise FailedPrecondition("the tokens of the one before are being removed: take another name, or wait a minute")
+        raise FailedPrecondition(
+            "the tokens of a deleted transformation with this name are still being removed: use another name, or"
+            " retry in a minute"
+        )
     if before is not None and (kind != before.type or sent.get("convergent", before.convergent) != before.convergent):
-        raise InvalidArgument("the type of a transformation, and whether it is convergent, do not change", field="type")
+        raise InvalidArgument("the type and the convergent setting of a transformation cannot be changed", field="type")
     if before is not None and sent.get("tweak_source", before.tweak_source) != before.tweak_source:
-        raise InvalidArgument("tweak_source does not change: what was encoded needs it", field="tweak_source")
+        raise InvalidArgument(
+            "tweak_source cannot be changed: existing encoded values depend on it", field="tweak_source"
+        )
     if listed := sent.pop("templates", None):
         if len(listed) > 1 or sent.get("template", listed[0]) != listed[0]:
-            raise InvalidArgument("a transformation has one template", field="templates")
+            raise InvalidArgument("a transformation must have exactly one template", field="templates")
         sent["template"] = listed[0]
     sent = {member: value for member, value in sent.items() if member in _MEMBERS[kind] and member != "stores"}
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
         await template_of(view, after.template)
     if len(after.masking_character[:1]) != 1:
-        raise InvalidArgument("masking_character is one character", field="masking_character")
+        raise InvalidArgument("masking_character must be one character", field="masking_character")
     save(view, path, msgspec.structs.replace(after, masking_character=after.masking_character[0]))
     if before is None and kind != MASKING:
         save(view, f"key/{name}", Key(secret=ctx.random_bytes(32), tweak=ctx.random_bytes(coding.TWEAK_BYTES)))

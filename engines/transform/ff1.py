@@ -38,8 +38,8 @@ class Ff1:
         radix, n, t = len(self._alphabet), len(text), len(tweak)
         if n < 2 or radix**n < DOMAIN_MIN:
             raise InvalidArgument(
-                f"there are fewer than {DOMAIN_MIN:,} such values, so that all could be tried: take longer ones, or a"
-                " tokenization",
+                f"the format has fewer than {DOMAIN_MIN:,} possible values, so it could be brute-forced: use"
+                " longer values, or tokenization",
                 field="value",
             )
         u = n // 2
@@ -77,7 +77,7 @@ class Ff1:
         for character in text:
             value = self._values.get(character)
             if value is None:
-                raise InvalidArgument("the value has a character that its alphabet has not", field="value")
+                raise InvalidArgument("the value contains a character that is not in the alphabet", field="value")
             number = number * radix + value
         return number
 

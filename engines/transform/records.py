@@ -101,7 +101,7 @@ async def alphabet_of(view: StorageView, name: str) -> str:
     """The characters of an alphabet. Raises InvalidArgument."""
     found = ALPHABETS.get(name) or await find(view, f"alphabet/{name}", Alphabet)
     if found is None:
-        raise InvalidArgument("there is no such alphabet: make it at alphabet/<name>", field="alphabet")
+        raise InvalidArgument("the alphabet does not exist: create it at alphabet/<name>", field="alphabet")
     return found.alphabet
 
 
@@ -109,5 +109,5 @@ async def template_of(view: StorageView, name: str) -> Template:
     """A template. Raises InvalidArgument."""
     found = TEMPLATES.get(name) or await find(view, f"template/{name}", Template)
     if found is None:
-        raise InvalidArgument("there is no such template: make it at template/<name>", field="template")
+        raise InvalidArgument("the template does not exist: create it at template/<name>", field="template")
     return found

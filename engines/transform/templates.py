@@ -26,9 +26,11 @@ def compiled(pattern: str) -> Any:
     try:
         found = re2.compile(pattern, options)
     except re2.error:
-        raise InvalidArgument("pattern is no regular expression of RE2", field="pattern") from None
+        raise InvalidArgument("pattern is not a valid RE2 regular expression", field="pattern") from None
     if not found.groups:
-        raise InvalidArgument("pattern has no group: put what is transformed into ( )", field="pattern")
+        raise InvalidArgument(
+            "pattern has no capture group: put the parts to transform in parentheses", field="pattern"
+        )
     return found
 
 
@@ -40,7 +42,7 @@ def parts(pattern: str, value: str) -> tuple[Sequence[tuple[int, int]], str]:
     spans = [match.span(number) for number in range(1, compiled(pattern).groups + 1)]
     there = [span for span in spans if span[0] >= 0]
     if any(after[0] < before[1] for before, after in pairwise(there)):
-        raise InvalidArgument("groups of the pattern are inside of one another: write (?: ) for inner ones")
+        raise InvalidArgument("the pattern has nested capture groups: use (?: ) for the inner groups")
     return spans, "".join(value[begin:end] for begin, end in there)
 
 
@@ -71,7 +73,7 @@ def formatted(pattern: str, format_: str, groups: Sequence[str]) -> str:
         name = found[1] or found[2] or found[3]
         number = int(name) if name.isdecimal() else names.get(name, 0)
         if not 0 < number <= len(groups):
-            raise InvalidArgument("the format names a group that the pattern has not", field="format")
+            raise InvalidArgument("the format refers to a capture group that the pattern does not have", field="format")
         return groups[number - 1]
 
     return _PLACE.sub(group, format_)

@@ -70,12 +70,12 @@ class Tokens:
         """What a token stands for. Raises InvalidArgument."""
         found = await self.find(token)
         if found is None:
-            raise InvalidArgument("there is no such token, or it has ended", field="value")
+            raise InvalidArgument("the token does not exist or has expired", field="value")
         key, mark = self._derived("seal", token), self._mark("token", token)
         try:
             return AESGCM(key).decrypt(found.value[:12], found.value[12:], mark.encode()).decode()
         except (InvalidTag, ValueError):
-            raise Corruption("what a token stands for does not open: restore this node from its peers") from None
+            raise Corruption("a token's value cannot be decrypted: restore this node from its peers") from None
 
     async def of_value(self, value: str) -> Sequence[int]:
         """When the tokens end that a value has; 0 for never."""
@@ -86,7 +86,7 @@ class Tokens:
     def known(self, value: str, expires: int) -> str:
         """The token that a value has until then, by a convergent transformation. Raises InvalidArgument."""
         if not self.transformation.convergent:
-            raise InvalidArgument("only a convergent transformation finds a value's tokens again", field="value")
+            raise InvalidArgument("only a convergent transformation can look up the tokens of a value", field="value")
         return _text(self._convergent(value, expires))
 
     async def remove(self, token: str) -> None:

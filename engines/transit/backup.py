@@ -116,16 +116,18 @@ def read(text: str, key_id: str) -> tuple[str, Key, dict[int, Material]]:
     ):
         # Not chained: the cause may quote a key.
         raise InvalidArgument(
-            "backup must be what `backup/<name>` gave, here or in Vault: it does not parse", field="backup"
+            "backup cannot be parsed: send the value that backup/<name> returned in Holdfast or Vault", field="backup"
         ) from None
 
 
 def _read(policy: Mapping[str, Any], archive: list[Any], key_id: str) -> tuple[str, Key, dict[int, Material]]:
     kind = TYPES.get(_NAMES.get(policy["type"], policy["type"]))
     if kind is None:
-        raise InvalidArgument("keys of its type are not known here")
+        raise InvalidArgument("its key type is not supported")
     if policy["derived"] and policy["kdf"] != _HKDF:
-        raise InvalidArgument("its keys are derived as Vault 0.2 did it: rotate it there and rewrap what it encrypted")
+        raise InvalidArgument(
+            "it uses the key derivation of Vault 0.2: rotate the key in Vault and rewrap its ciphertexts"
+        )
     oldest = policy["min_available_version"]
     entries = dict(enumerate(archive, oldest)) | {int(number): entry for number, entry in policy["keys"].items()}
     versions, secrets = {}, {}
@@ -201,7 +203,9 @@ def _version(kind: KeyType, policy: Mapping[str, Any], entry: Mapping[str, Any])
     if policy["convergent_encryption"]:
         convergent = entry.get("convergent_version") or policy["convergent_version"]
         if convergent not in (2, CONVERGENT):
-            raise InvalidArgument("its convergent nonces are those of Vault 0.6.1: rotate it there and rewrap")
+            raise InvalidArgument(
+                "it uses the convergent nonces of Vault 0.6.1: rotate the key in Vault and rewrap its ciphertexts"
+            )
     secret, public = _keys(kind, entry)
     hmac_key = base64.b64decode(entry["hmac_key"] or "", validate=True)
     if kind.family is not Family.HMAC and len(hmac_key) < HMAC_BYTES_MIN:

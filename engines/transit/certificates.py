@@ -24,10 +24,17 @@ from holdfast.proto.errors import InvalidArgument
 _PEM_BYTES_MAX = 64 * 1024
 _CERTIFICATES_MAX = 10
 
-_VERSION = Integer("The version of the key; the newest by default.", default=0)
-CSR = {"csr": Text("A request in PEM, for its names and extensions.", bytes_max=_PEM_BYTES_MAX), "version": _VERSION}
+_VERSION = Integer("The key version. Defaults to the latest.", default=0)
+CSR = {
+    "csr": Text("A CSR in PEM, used as a template for the subject and extensions.", bytes_max=_PEM_BYTES_MAX),
+    "version": _VERSION,
+}
 CHAIN = {
-    "certificate_chain": Text("In PEM, the key's own first.", bytes_max=_PEM_BYTES_MAX, required=True),
+    "certificate_chain": Text(
+        "The certificate chain in PEM, starting with the key's own certificate.",
+        bytes_max=_PEM_BYTES_MAX,
+        required=True,
+    ),
     "version": _VERSION,
 }
 
@@ -46,7 +53,9 @@ async def request(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     else:
         secret = await store.material(view, key, number)
         if not secret.key or key.derived:
-            raise InvalidArgument("this version has no private key of its own to sign a request with", field="version")
+            raise InvalidArgument(
+                "this version cannot sign a CSR: the key is derived, or has no private key", field="version"
+            )
         signed = await ctx.compute(_request_by, key.kind, ctx.data["csr"], secret.key)
     return Response(data={"name": ctx.fields["name"], "type": key.kind.api_name, "csr": signed.decode()})
 
@@ -59,9 +68,11 @@ async def keep_chain(ctx: HandlerContext, view: StorageView) -> Response:
     except ValueError:
         raise InvalidArgument("certificate_chain must be certificates in PEM", field="certificate_chain") from None
     if len(chain) > _CERTIFICATES_MAX:
-        raise InvalidArgument(f"certificate_chain holds over {_CERTIFICATES_MAX}", field="certificate_chain")
+        raise InvalidArgument(
+            f"certificate_chain contains more than {_CERTIFICATES_MAX} certificates", field="certificate_chain"
+        )
     if chain[0].public_key() != public_key(key.kind, key.versions[number].public):
-        raise InvalidArgument("the first certificate is not one of this version's key", field="certificate_chain")
+        raise InvalidArgument("the first certificate does not match this key version", field="certificate_chain")
     ders = tuple(one.public_bytes(serialization.Encoding.DER) for one in chain)
     versions = {**key.versions, number: msgspec.structs.replace(key.versions[number], chain=ders)}
     store.save(view, ctx.fields["name"], key, msgspec.structs.replace(key, versions=versions), {})
@@ -78,7 +89,7 @@ def chain_pem(chain: Sequence[bytes]) -> str:
 async def _version(ctx: HandlerContext, view: StorageView) -> tuple[Key, int]:
     key = await store.load(view, ctx.fields["name"])
     if not key.kind.signs:
-        raise InvalidArgument(f"a key of the type {key.type} does not sign", field="name")
+        raise InvalidArgument(f"a key of type {key.type} does not support signing", field="name")
     number = ctx.data["version"] or key.latest
     key.check_readable(number, "version")
     return key, number
@@ -96,7 +107,7 @@ def _request(kind: KeyType, template: str, key: Any) -> bytes:
             wanted = x509.load_pem_x509_csr(template.encode(errors="replace"))
             names, extensions = wanted.subject, list(wanted.extensions)
         except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
-            raise InvalidArgument("csr must be a request for a certificate in PEM", field="csr") from None
+            raise InvalidArgument("csr must be a certificate signing request in PEM", field="csr") from None
         for one in extensions:
             builder = builder.add_extension(one.value, critical=one.critical)
     hashed = hashes.SHA256() if kind.family in (Family.RSA, Family.ECDSA) else None
@@ -105,5 +116,5 @@ def _request(kind: KeyType, template: str, key: Any) -> bytes:
             key, hashed, ecdsa_deterministic=True if kind.family is Family.ECDSA else None
         )
     except TypeError:
-        raise InvalidArgument(f"no requests are signed with keys of the type {kind.name}", field="name") from None
+        raise InvalidArgument(f"a key of type {kind.name} cannot sign a CSR", field="name") from None
     return signed.public_bytes(serialization.Encoding.PEM)

@@ -55,13 +55,13 @@ def cipher(key: Key, version: int, secret: Material, random_bytes: Callable[[int
         case Family.RSA | Family.ML_KEM:
             return _PublicKey(key.kind, key.versions[version].public, secret.key, compute)
         case _:
-            raise InvalidArgument(f"a key of the type {key.type} neither encrypts nor decrypts", field="name")
+            raise InvalidArgument(f"a key of type {key.type} does not support encryption or decryption", field="name")
 
 
 def derive(secret: bytes, context: bytes, length: int) -> bytes:
     """The key for a context. Raises InvalidArgument without one."""
     if not context:
-        raise InvalidArgument("context is missing: this key is derived for each context", field="context")
+        raise InvalidArgument("context is missing: it is required for a derived key", field="context")
     return HKDF(hashes.SHA256(), length, salt=None, info=context).derive(secret)
 
 
@@ -137,7 +137,7 @@ class _PublicKey:
         """See Cipher."""
         _refuse_context(context)
         if not self._secret:
-            raise InvalidArgument("only the public key of this version was imported: it does not decrypt", field="name")
+            raise InvalidArgument("this version cannot decrypt: only its public key was imported", field="name")
         return await self._compute(_opened, self._kind, self._secret, ciphertext, associated, padded)
 
 
@@ -151,8 +151,8 @@ def _sealed(kind: KeyType, public: bytes, plaintext: bytes, associated: bytes, p
     except ValueError:
         overhead = 11 if padded == PKCS1 else 66
         raise InvalidArgument(
-            f"an {kind.name} key encrypts {kind.size // 8 - overhead} bytes at most: encrypt a data key with it, and"
-            " the data with that",
+            f"an {kind.name} key encrypts at most {kind.size // 8 - overhead} bytes: use it to encrypt a data"
+            " key instead (envelope encryption)",
             field="plaintext",
         ) from None
     return sealed
@@ -176,7 +176,7 @@ def _suite(kind: KeyType) -> Suite:
 
 def _rsa_padding(associated: bytes, padded: str) -> padding.AsymmetricPadding:
     if associated:
-        raise InvalidArgument("an RSA key takes no associated_data", field="associated_data")
+        raise InvalidArgument("RSA keys do not support associated_data", field="associated_data")
     if padded == PKCS1:
         return padding.PKCS1v15()
     return padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), label=None)
@@ -185,16 +185,16 @@ def _rsa_padding(associated: bytes, padded: str) -> padding.AsymmetricPadding:
 def refuse_padding(padded: str) -> None:
     """Raise InvalidArgument for what says how RSA pads."""
     if padded:
-        raise InvalidArgument("only RSA keys have a padding_scheme", field="padding_scheme")
+        raise InvalidArgument("only RSA keys support padding_scheme", field="padding_scheme")
 
 
 def _refuse_context(context: bytes) -> None:
     if context:
-        raise InvalidArgument("only derived keys take a context", field="context")
+        raise InvalidArgument("only derived keys accept a context", field="context")
 
 
 def _does_not_open() -> InvalidArgument:
     return InvalidArgument(
-        "ciphertext does not open: it was changed, or encrypted with another key, context or associated_data",
+        "ciphertext cannot be decrypted: it was modified, or encrypted with another key, context or associated_data",
         field="ciphertext",
     )

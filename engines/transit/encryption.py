@@ -25,17 +25,19 @@ DATA_BYTES_MAX = 768 * 1024
 
 _PREFIX = re.compile(r"vault:v([0-9]{1,9}):", re.ASCII)
 
-CONTEXT = Base64("What the key is derived for; needed by derived keys.", bytes_max=DATA_BYTES_MAX, default=b"")
-KEY_VERSION = Integer("The version of the key; the newest by default.", default=0, maximum=10**9)
+CONTEXT = Base64("The context for key derivation. Required for derived keys.", bytes_max=DATA_BYTES_MAX, default=b"")
+KEY_VERSION = Integer("The key version. Defaults to the latest.", default=0, maximum=10**9)
 _ASSOCIATED = Base64(
-    "Bound to the ciphertext without being in it: decrypting takes the same.", bytes_max=DATA_BYTES_MAX, default=b""
+    "Additional authenticated data. It is not part of the ciphertext, and decryption requires the same value.",
+    bytes_max=DATA_BYTES_MAX,
+    default=b"",
 )
-_NONCE = Base64("Refused: nonces are made here.", default=b"")
-_PADDING = Text("How RSA keys pad; oaep by default.", choices=PADDINGS)
-_CIPHERTEXT = Text("What was encrypted: vault:v1:…", bytes_max=1024 * 1024)
+_NONCE = Base64("Not supported: Holdfast generates all nonces.", default=b"")
+_PADDING = Text("The padding scheme for RSA keys. Defaults to oaep.", choices=PADDINGS)
+_CIPHERTEXT = Text("The ciphertext, such as vault:v1:…", bytes_max=1024 * 1024)
 
 ENCRYPT: Mapping[str, Field] = {
-    "plaintext": Base64("What to encrypt.", bytes_max=DATA_BYTES_MAX, secret=True),
+    "plaintext": Base64("The data to encrypt.", bytes_max=DATA_BYTES_MAX, secret=True),
     "context": CONTEXT,
     "associated_data": _ASSOCIATED,
     "key_version": KEY_VERSION,
@@ -58,7 +60,7 @@ REWRAP: Mapping[str, Field] = {
     "nonce": _NONCE,
 }
 DATA_KEY: Mapping[str, Field] = {
-    "bits": Integer("Its length: 128, 256 or 512.", default=256),
+    "bits": Integer("The length of the data key in bits: 128, 256 or 512.", default=256),
     "context": CONTEXT,
     "key_version": KEY_VERSION,
     "padding_scheme": _PADDING,
@@ -66,8 +68,11 @@ DATA_KEY: Mapping[str, Field] = {
 }
 ENCRYPT_REQUEST = {
     **with_batch(ENCRYPT),
-    "type": Text("Of the key, if this makes one.", choices=tuple(one.name for one in TYPES.values() if one.encrypts)),
-    "convergent_encryption": Boolean("Whether the key, if this makes one, is convergent.", default=False),
+    "type": Text(
+        "The key type, if this request creates the key.",
+        choices=tuple(one.name for one in TYPES.values() if one.encrypts),
+    ),
+    "convergent_encryption": Boolean("Enable convergent encryption, if this request creates the key.", default=False),
     "partial_failure_response_code": PARTIAL_FAILURE,
 }
 DECRYPT_REQUEST = {**with_batch(DECRYPT), "partial_failure_response_code": PARTIAL_FAILURE}
@@ -83,7 +88,7 @@ async def encrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         if item["plaintext"] is None:
-            raise InvalidArgument("plaintext is missing: send what to encrypt, in base64", field="plaintext")
+            raise InvalidArgument("plaintext is missing: send the data to encrypt, in base64", field="plaintext")
         return await ciphers.encrypt(item["plaintext"], item, item["padding_scheme"])
 
     return await answer_with_status(ctx.data, ENCRYPT, one)
@@ -114,7 +119,7 @@ async def rewrap(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 async def data_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """A random key and its ciphertext, or that alone."""
     if ctx.fields["what"] not in ("plaintext", "wrapped"):
-        raise InvalidArgument('a data key is asked for as "plaintext" or "wrapped"', field="what")
+        raise InvalidArgument('the type of a data key must be "plaintext" or "wrapped"', field="what")
     if ctx.data["bits"] not in (128, 256, 512):
         raise InvalidArgument("bits must be 128, 256 or 512", field="bits")
     ciphers = _Ciphers(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
@@ -134,7 +139,9 @@ def split(text: str, field: str) -> tuple[int, str]:
     """The version in front of a ciphertext, a signature or an HMAC, and the rest. Raises InvalidArgument."""
     found = _PREFIX.match(text.strip())
     if found is None:
-        raise InvalidArgument(f"{field} must begin as vault:v1: does, with the version of the key", field=field)
+        raise InvalidArgument(
+            f"{field} must begin with a prefix that has the key version, such as vault:v1:", field=field
+        )
     return int(found[1]) or 1, text.strip()[found.end() :]
 
 
@@ -159,7 +166,7 @@ class _Ciphers:
 
     async def decrypt(self, item: Mapping[str, Any], padded: str) -> bytes:
         if not item["ciphertext"]:
-            raise InvalidArgument("ciphertext is missing: send what to decrypt", field="ciphertext")
+            raise InvalidArgument("ciphertext is missing: send the ciphertext to decrypt", field="ciphertext")
         version, text = split(item["ciphertext"], "ciphertext")
         self._key.check_readable(version, "ciphertext")
         self._key.check_use(version, attributes.DECRYPT, self._ctx.now)
@@ -167,7 +174,7 @@ class _Ciphers:
         try:
             sealed = base64.b64decode(text, validate=True)
         except (ValueError, binascii.Error):
-            raise InvalidArgument("ciphertext must be base64 after its version", field="ciphertext") from None
+            raise InvalidArgument("ciphertext must be base64 after its version prefix", field="ciphertext") from None
         return await (await self._version(version)).decrypt(
             sealed, context=item["context"], associated=item.get("associated_data", b""), padded=padded
         )
@@ -184,13 +191,17 @@ class _Ciphers:
 
 def _refuse_nonce(item: Mapping[str, Any]) -> None:
     if item["nonce"]:
-        raise InvalidArgument("nonce is not taken: nonces are made here, and stand in the ciphertext", field="nonce")
+        raise InvalidArgument(
+            "nonce is not supported: Holdfast generates each nonce and includes it in the ciphertext", field="nonce"
+        )
 
 
 async def _make_for(ctx: HandlerContext, view: StorageView) -> Key:
     """The key that this request makes."""
     if ctx.operation not in (Operation.CREATE, Operation.UPDATE) or await store.upsert_disabled(view):
-        raise InvalidArgument("there is no key of this name, and encrypting makes none: create it first", field="name")
+        raise InvalidArgument(
+            "no key with this name exists, and this request cannot create it: create the key first", field="name"
+        )
     items = ctx.data["batch_input"] or (ctx.data,)
     derived, convergent = any(item.get("context") for item in items), ctx.data["convergent_encryption"]
     return await make(

@@ -45,7 +45,7 @@ class TransitEngine:
     """Everything is in the view, or in the hardware security module of the nodes."""
 
     type = "transit"
-    help = "Encryption, signatures and HMACs with keys that stay here, as Vault's transit engine has them."
+    help = "Encryption as a service: encryption, signatures and HMACs, compatible with Vault's transit engine."
     period_s = 60.0
 
     def __init__(self, hsm: Hsm | None = None) -> None:
@@ -108,70 +108,84 @@ def _use(handler: Handler, text: str, members: Mapping[str, Field]) -> Mapping[O
     return {Operation.UPDATE: OperationSpec(handler, text, members, in_turn=False, reads=True)}
 
 
-_EXPORT = {Operation.READ: OperationSpec(exporting.export, "Read the keys themselves.")}
-_BYOK = {Operation.READ: OperationSpec(exporting.export_wrapped, "Read the keys, wrapped for another one.")}
-_WRAPPED = {**_NAME, "destination": "The name of an RSA key: the wrapping key of where they go."}
+_EXPORT = {Operation.READ: OperationSpec(exporting.export, "Export the key material.")}
+_BYOK = {
+    Operation.READ: OperationSpec(
+        exporting.export_wrapped, "Export the key material, wrapped with the destination key."
+    )
+}
+_WRAPPED = {**_NAME, "destination": "The name of an RSA key that holds the destination's wrapping key."}
 _EXPORTED = {**_NAME, "what": f"One of {', '.join(exporting.WHAT)}."}
-_RESTORE = _write(transfer.restore, "Make a key of a backup.", transfer.RESTORE)
+_RESTORE = _write(transfer.restore, "Restore a key from a backup.", transfer.RESTORE)
 
 _PATHS: tuple[PathSpec, ...] = (
     PathSpec("keys", {Operation.LIST: OperationSpec(keys.listed, "List the keys.", PAGING)}, "The keys."),
     PathSpec(
         "keys/{name}",
         {
-            Operation.READ: OperationSpec(keys.read, "Read its settings and versions, without secrets.", keys.READ),
-            **_write(keys.create, "Make a key.", keys.CREATE),
-            Operation.DELETE: OperationSpec(keys.delete, "Delete it, if its config allows that."),
+            Operation.READ: OperationSpec(
+                keys.read, "Read the key's configuration and versions, without secret key material.", keys.READ
+            ),
+            **_write(keys.create, "Create a key.", keys.CREATE),
+            Operation.DELETE: OperationSpec(
+                keys.delete, "Delete the key. Requires deletion_allowed in its configuration."
+            ),
         },
         "A key.",
         captures=_NAME,
     ),
     PathSpec(
         "keys/{name}/config",
-        _write(keys.configure, "Change its settings.", keys.CONFIG),
-        "A key's settings.",
+        _write(keys.configure, "Update the key's configuration.", keys.CONFIG),
+        "A key's configuration.",
         captures=_NAME,
     ),
     PathSpec(
-        "keys/{name}/rotate", _write(keys.rotate_now, "Make a new version.", {}), "Rotates a key.", captures=_NAME
+        "keys/{name}/rotate",
+        _write(keys.rotate_now, "Create a new version of the key.", {}),
+        "Rotates a key.",
+        captures=_NAME,
     ),
     PathSpec(
         "keys/{name}/trim",
-        _write(keys.trim, "Remove the oldest versions for good.", keys.TRIM),
+        _write(keys.trim, "Permanently remove the oldest versions of the key.", keys.TRIM),
         "Trims a key.",
         captures=_NAME,
     ),
     PathSpec(
         "keys/{name}/set-certificate",
-        _write(certificates.keep_chain, "Keep its certificate.", certificates.CHAIN),
-        "Keeps a key's certificate.",
+        _write(certificates.keep_chain, "Store the key's certificate chain.", certificates.CHAIN),
+        "The certificate chain of a key.",
         captures=_NAME,
     ),
     PathSpec(
-        "byok-export/{destination}/{name}", _BYOK, "Exports a key for one that was imported here.", captures=_WRAPPED
+        "byok-export/{destination}/{name}",
+        _BYOK,
+        "Exports a key, wrapped for import elsewhere (BYOK).",
+        captures=_WRAPPED,
     ),
     PathSpec(
         "byok-export/{destination}/{name}/{version}",
         _BYOK,
-        "Exports a version so.",
-        captures={**_WRAPPED, "version": 'A number, or "latest".'},
+        "Exports a key version, wrapped for import elsewhere (BYOK).",
+        captures={**_WRAPPED, "version": 'A version number, or "latest".'},
     ),
     PathSpec(
         "wrapping_key",
-        {Operation.READ: OperationSpec(transfer.wrapping_key, "Read it.", writes=True)},
-        "The public key that what is imported is wrapped for.",
+        {Operation.READ: OperationSpec(transfer.wrapping_key, "Read the wrapping key.", writes=True)},
+        "The public key with which keys are wrapped for import.",
     ),
     PathSpec("export/{what}/{name}", _EXPORT, "Exports a key.", captures=_EXPORTED),
     PathSpec(
         "export/{what}/{name}/{version}",
         _EXPORT,
-        "Exports a version.",
-        captures={**_EXPORTED, "version": 'A number, or "latest".'},
+        "Exports a key version.",
+        captures={**_EXPORTED, "version": 'A version number, or "latest".'},
     ),
     PathSpec(
         "backup/{name}",
-        {Operation.READ: OperationSpec(transfer.back_up, "Back a key up, in plaintext.", writes=True)},
-        "Backs a key up.",
+        {Operation.READ: OperationSpec(transfer.back_up, "Create a plaintext backup of the key.", writes=True)},
+        "Backs up a key in plaintext.",
         captures=_NAME,
     ),
     PathSpec("restore", _RESTORE, "Restores a key."),
@@ -180,7 +194,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "versions",
         {
             Operation.LIST: OperationSpec(
-                versions.listed, "List the keys, each with its newest version.", versions.LIST_KEYS
+                versions.listed, "List the keys, each with its latest version.", versions.LIST_KEYS
             )
         },
         "The keys with their attributes.",
@@ -188,46 +202,61 @@ _PATHS: tuple[PathSpec, ...] = (
     PathSpec(
         "versions/{name}/{version}",
         {
-            Operation.READ: OperationSpec(versions.read, "Read it, without secrets."),
-            **_write(versions.update, "Change what it may be used for.", versions.UPDATE),
+            Operation.READ: OperationSpec(
+                versions.read, "Read the attributes and the public key, without secret key material."
+            ),
+            **_write(
+                versions.update, "Update the version's attributes, such as its allowed operations.", versions.UPDATE
+            ),
         },
-        "A version with its attributes.",
-        captures={**_NAME, "version": 'Its id or number, or "latest".'},
+        "A key version with its attributes.",
+        captures={**_NAME, "version": 'The version\'s id or number, or "latest".'},
     ),
     PathSpec(
         "deleted",
-        {Operation.LIST: OperationSpec(recovery.listed, "List them.", versions.LIST_KEYS)},
-        "Deleted keys that can be brought back.",
+        {Operation.LIST: OperationSpec(recovery.listed, "List the deleted keys.", versions.LIST_KEYS)},
+        "The deleted keys that can be recovered.",
     ),
     PathSpec(
         "deleted/{name}",
         {
-            Operation.READ: OperationSpec(recovery.read, "Read it, without secrets."),
-            Operation.DELETE: OperationSpec(recovery.purge, "Remove it for good."),
+            Operation.READ: OperationSpec(
+                recovery.read, "Read the attributes and the public key, without secret key material."
+            ),
+            Operation.DELETE: OperationSpec(recovery.purge, "Permanently remove the deleted key."),
         },
         "A deleted key.",
         captures=_NAME,
     ),
     PathSpec(
-        "recover/{name}", _write(recovery.recover, "Bring it back.", {}), "Recovers a deleted key.", captures=_NAME
+        "recover/{name}",
+        _write(recovery.recover, "Recover the deleted key.", {}),
+        "Recovers a deleted key.",
+        captures=_NAME,
     ),
     RULES_PATH,
     PathSpec(
         "sealed-backup/{name}",
-        {Operation.READ: OperationSpec(sealed.back_up, "Back a key up, readable to this mount only.", writes=True)},
-        "Backs a key up, sealed.",
+        {
+            Operation.READ: OperationSpec(
+                sealed.back_up, "Create a backup of the key that only this mount can decrypt.", writes=True
+            )
+        },
+        "Backs up a key in encrypted form.",
         captures=_NAME,
     ),
     PathSpec(
-        "sealed-restore", _write(sealed.restore, "Make a key of a sealed backup.", sealed.RESTORE), "Restores it."
+        "sealed-restore",
+        _write(sealed.restore, "Restore a key from an encrypted backup.", sealed.RESTORE),
+        "Restores a key from the output of sealed-backup.",
     ),
     PathSpec(
         "config/keys",
         {
-            Operation.READ: OperationSpec(keys.read_config, "Read it."),
-            **_write(keys.write_config, "Change it.", keys.UPSERT),
+            Operation.READ: OperationSpec(keys.read_config, "Read the configuration that applies to all keys."),
+            **_write(keys.write_config, "Update the configuration that applies to all keys.", keys.UPSERT),
         },
-        "What holds for all keys of the mount.",
+        "The configuration that applies to all keys of the mount.",
     ),
     *TOOL_PATHS,
 )
@@ -235,26 +264,26 @@ _PATHS: tuple[PathSpec, ...] = (
 
 def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
     """Those that may use keys in the HSM."""
-    sign = _use(partial(signing.sign_input, hsm), "Sign.", signing.SIGN_REQUEST)
+    sign = _use(partial(signing.sign_input, hsm), "Sign data.", signing.SIGN_REQUEST)
     verify = _use(partial(signing.verify, hsm), "Verify signatures or HMACs.", signing.VERIFY_REQUEST)
     hmac = _use(partial(signing.hmac, hsm), "Compute HMACs.", signing.HMAC_REQUEST)
     return (
-        PathSpec("sign/{name}", sign, "Signs.", captures=_NAME),
-        PathSpec("sign/{name}/{algorithm}", sign, "Signs.", captures=_ALGORITHM),
-        PathSpec("verify/{name}", verify, "Verifies.", captures=_NAME),
-        PathSpec("verify/{name}/{algorithm}", verify, "Verifies.", captures=_ALGORITHM),
+        PathSpec("sign/{name}", sign, "Signs data with a key.", captures=_NAME),
+        PathSpec("sign/{name}/{algorithm}", sign, "Signs data with a key.", captures=_ALGORITHM),
+        PathSpec("verify/{name}", verify, "Verifies signatures and HMACs.", captures=_NAME),
+        PathSpec("verify/{name}/{algorithm}", verify, "Verifies signatures and HMACs.", captures=_ALGORITHM),
         PathSpec("hmac/{name}", hmac, "Computes HMACs.", captures=_NAME),
         PathSpec("hmac/{name}/{algorithm}", hmac, "Computes HMACs.", captures=_ALGORITHM),
         PathSpec(
             "versions/{name}",
             {
-                Operation.LIST: OperationSpec(versions.versions, "List its versions.", versions.LIST_VERSIONS),
+                Operation.LIST: OperationSpec(versions.versions, "List the key's versions.", versions.LIST_VERSIONS),
                 **_write(
                     partial(versions.create, hsm),
-                    "Make or import a version, and the key if there is none.",
+                    "Create or import a version. Creates the key if it does not exist.",
                     versions.CREATE,
                 ),
-                Operation.DELETE: OperationSpec(recovery.delete, "Delete the key so that it can be brought back."),
+                Operation.DELETE: OperationSpec(recovery.delete, "Soft-delete the key."),
             },
             "Versions of a key with their attributes.",
             captures=_NAME,
@@ -262,54 +291,62 @@ def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
         ),
         PathSpec(
             "keys/{name}/csr",
-            _use(partial(certificates.request, hsm), "Sign a request for a certificate.", certificates.CSR),
-            "Has a key certified.",
+            _use(partial(certificates.request, hsm), "Create a CSR that is signed by the key.", certificates.CSR),
+            "Creates a certificate signing request (CSR) for a key.",
             captures=_NAME,
         ),
         PathSpec(
             "keys/{name}/import",
-            _write(partial(transfer.import_key, hsm), "Make a key of one made elsewhere.", transfer.IMPORT),
+            _write(partial(transfer.import_key, hsm), "Import an externally generated key.", transfer.IMPORT),
             "Imports a key.",
             captures=_NAME,
         ),
         PathSpec(
             "keys/{name}/import_version",
-            _write(partial(transfer.import_version, hsm), "Bring a newer version.", transfer.IMPORT_VERSION),
-            "Imports a version.",
+            _write(partial(transfer.import_version, hsm), "Import a new version of the key.", transfer.IMPORT_VERSION),
+            "Imports a key version.",
             captures=_NAME,
         ),
         PathSpec(
             "jose/{operation}/{name}",
-            _use(partial(jose.use, hsm), "Use a key by the names of JSON Web Algorithms.", USE),
-            "Uses a key as JSON Web Algorithms say.",
+            _use(
+                partial(jose.use, hsm),
+                "Perform an operation, such as sign or decrypt, with an algorithm of RFC 7518.",
+                USE,
+            ),
+            "Cryptographic operations using JSON Web Algorithms (RFC 7518).",
             captures={**_NAME, "operation": f"One of {', '.join(OPERATIONS)}."},
         ),
         PathSpec(
             "encrypt/{name}",
-            _use(partial(encryption.encrypt, hsm), "Encrypt.", encryption.ENCRYPT_REQUEST),
-            "Encrypts.",
+            _use(partial(encryption.encrypt, hsm), "Encrypt data.", encryption.ENCRYPT_REQUEST),
+            "Encrypts data with a key.",
             captures=_NAME,
             exists=encryption.key_exists,
         ),
         PathSpec(
             "decrypt/{name}",
-            _use(partial(encryption.decrypt, hsm), "Decrypt.", encryption.DECRYPT_REQUEST),
-            "Decrypts.",
+            _use(partial(encryption.decrypt, hsm), "Decrypt a ciphertext.", encryption.DECRYPT_REQUEST),
+            "Decrypts data with a key.",
             captures=_NAME,
         ),
         PathSpec(
             "rewrap/{name}",
-            _use(partial(encryption.rewrap, hsm), "Encrypt anew, with a newer version.", encryption.REWRAP_REQUEST),
-            "Encrypts anew what is encrypted.",
+            _use(
+                partial(encryption.rewrap, hsm),
+                "Re-encrypt a ciphertext with a newer key version.",
+                encryption.REWRAP_REQUEST,
+            ),
+            "Re-encrypts ciphertexts without revealing their plaintext.",
             captures=_NAME,
         ),
         PathSpec(
             "datakey/{what}/{name}",
-            _use(partial(encryption.data_key, hsm), "Draw a key and encrypt it.", encryption.DATA_KEY),
-            "Draws keys for use elsewhere.",
+            _use(partial(encryption.data_key, hsm), "Generate a data key and encrypt it.", encryption.DATA_KEY),
+            "Generates data keys for envelope encryption.",
             captures={
                 **_NAME,
-                "what": "plaintext, for the key and its ciphertext, or wrapped, for the ciphertext alone.",
+                "what": "plaintext returns the data key and its ciphertext; wrapped returns only the ciphertext.",
             },
         ),
     )

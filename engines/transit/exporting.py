@@ -35,17 +35,17 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
     """The keys themselves, of all usable versions or of one."""
     name, what = ctx.fields["name"], ctx.fields["what"]
     if what not in WHAT:
-        raise InvalidArgument(f"what is exported is one of {', '.join(WHAT)}", field="what")
+        raise InvalidArgument(f"the export type must be one of {', '.join(WHAT)}", field="what")
     key = await store.find(view, name)
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     if what not in _KNOWN_TO_ALL:
         _check_exportable(key)
     kind = key.kind
     able = {ENCRYPTION: kind.encrypts, SIGNING: kind.signs, PUBLIC: kind.has_public_key, CHAIN: kind.signs}
     able[CBC] = key.type.startswith("aes") and not key.derived
     if not able.get(what, True):
-        raise InvalidArgument(f"a key of the type {key.type} has no {what}", field="what")
+        raise InvalidArgument(f"a key of type {key.type} has no {what}", field="what")
     shown = {}
     for number in _numbers(ctx, key):
         secret = None if what in _KNOWN_TO_ALL else await store.material(view, key, number)
@@ -59,7 +59,7 @@ async def export_wrapped(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     to, key = await store.load(view, ctx.fields["destination"]), await store.find(view, name)
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     _check_exportable(key)
     if to.kind.family is not Family.RSA:
         raise InvalidArgument("the destination must be an RSA key: import the other side's wrapping_key as public_key")
@@ -83,7 +83,9 @@ def _wrapped(key: bytes, aes_key: bytes, public: bytes) -> bytes:
 
 def _check_exportable(key: Key) -> None:
     if not key.exportable:
-        raise FailedPrecondition("this key is not exportable: its config can make it so, for good")
+        raise FailedPrecondition(
+            "this key is not exportable: set exportable in its configuration, which cannot be undone"
+        )
 
 
 def _numbers(ctx: HandlerContext, key: Key) -> list[int]:

@@ -49,7 +49,7 @@ async def make(
     the answer says beside the version; None for an empty answer. private: one that was made elsewhere, as it is kept
     (`key_types`), and put there instead."""
     if kind.name not in _TYPES:
-        raise InvalidArgument(f"keys in the HSM are of the types {', '.join(_TYPES)}", field="type")
+        raise InvalidArgument(f"a key in the HSM must have one of the types {', '.join(_TYPES)}", field="type")
     check_there(hsm)
     name, which = ctx.fields["name"], ctx.random_bytes(ID_BYTES)
     key_id = before.id if before else ctx.random_bytes(ID_BYTES).hex()
@@ -68,7 +68,7 @@ async def make(
     async def record(view: StorageView) -> None:
         there = await store.find(view, name)
         if (there and there.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
-            raise Conflict("another key has taken this name meanwhile, or the key was deleted: try again")
+            raise Conflict("the key was concurrently replaced or deleted: retry")
         if there is None:
             await check_free(view, name)
             key = Key(id=key_id, type=kind.name, latest=1, versions={1: made[0]}, imported=bool(private))
@@ -127,7 +127,7 @@ async def sign(hsm: Hsm, key: Key, number: int, data: bytes, form: Form) -> byte
 async def hmac(hsm: Hsm, key: Key, number: int, data: bytes, algorithm: str) -> bytes:
     """An HMAC, by a secret that is beside the key in the module."""
     if algorithm.startswith("sha3"):
-        raise InvalidArgument("the HSM computes HMACs with sha1 and sha2", field="algorithm")
+        raise InvalidArgument("the HSM supports HMACs only with sha1 and sha2", field="algorithm")
     return await hsm.use(label_of(key.id), key.versions[number].hsm, key.type, "hmac", algorithm, data)
 
 

@@ -41,7 +41,9 @@ class HsmCipher:
         """See Cipher."""
         if not self._algorithm:
             if context or associated:
-                raise InvalidArgument("RSA keys in the HSM take neither context nor associated_data", field="context")
+                raise InvalidArgument(
+                    "RSA keys in the HSM support neither context nor associated_data", field="context"
+                )
             algorithm = "RSA1_5" if padded == PKCS1 else "RSA-OAEP-256"
             return await self._hsm.use(*self._place, "decrypt", algorithm, ciphertext)
         refuse_padding(padded)

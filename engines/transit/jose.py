@@ -34,12 +34,12 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Do one of `OPERATIONS`."""
     operation, data = ctx.fields["operation"], ctx.data
     if operation not in OPERATIONS:
-        raise InvalidArgument(f"a key is used to {', '.join(OPERATIONS)}", field="operation")
+        raise InvalidArgument(f"operation must be one of {', '.join(OPERATIONS)}", field="operation")
     key = await store.find(view, ctx.fields["name"])
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     if key.derived:
-        raise FailedPrecondition("this key is derived for each context: use encrypt/ and sign/")
+        raise FailedPrecondition("this path does not support derived keys: use encrypt/ and sign/")
     number = number_of(key, data["version"])
     key.check_use(number, operation, ctx.now)
     if operation in (ENCRYPT, WRAP, SIGN):
@@ -75,7 +75,7 @@ async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, numb
         return await _done_by_hsm(hsm, ctx, key, number)
     secret = (await store.material(view, key, number)).key
     if not secret:
-        raise FailedPrecondition("only the public key of this version was imported: it neither decrypts nor signs")
+        raise FailedPrecondition("this version can neither decrypt nor sign: only its public key was imported")
     if operation == SIGN:
         given = secret, value, algorithm
         return {"value": await ctx.compute(jose.signed, *given) if key.kind.is_costly else jose.signed(*given)}
@@ -109,7 +109,7 @@ async def _done_by_hsm(hsm: Hsm, ctx: HandlerContext, key: Key, number: int) -> 
 
 def _check_wrappable(value: bytes) -> None:
     if len(value) < 16 or len(value) % 8:
-        raise InvalidArgument("what is wrapped with AES has 16 bytes or more, a multiple of 8", field="value")
+        raise InvalidArgument("for AES key wrap, value must have at least 16 bytes and a multiple of 8", field="value")
 
 
 def _wrapped(secret: bytes, value: bytes) -> bytes:
@@ -147,10 +147,13 @@ def _cbc_iv(ctx: HandlerContext, value: bytes) -> bytes:
     """The iv of a request: a new one where it encrypts and brings none."""
     iv: bytes = ctx.data["iv"] or (ctx.random_bytes(BLOCK_BYTES) if ctx.fields["operation"] == ENCRYPT else b"")
     if len(iv) != BLOCK_BYTES:
-        raise InvalidArgument(f"send the iv of AES-CBC, which has {BLOCK_BYTES} bytes", field="iv")
+        raise InvalidArgument(f"AES-CBC requires an iv of {BLOCK_BYTES} bytes", field="iv")
     whole = ctx.data["algorithm"].endswith("PAD") and ctx.fields["operation"] == ENCRYPT
     if len(value) % BLOCK_BYTES and not whole:
-        raise InvalidArgument(f"value must have a multiple of {BLOCK_BYTES} bytes: see A256CBCPAD", field="value")
+        raise InvalidArgument(
+            f"value must have a multiple of {BLOCK_BYTES} bytes: for padding, use an algorithm such as A256CBCPAD",
+            field="value",
+        )
     return iv
 
 
@@ -171,7 +174,9 @@ def _by_cbc(secret: bytes, value: bytes, iv: bytes, algorithm: str, *, encrypts:
 def _iv_and_tag(data: Mapping[str, Any]) -> tuple[bytes, bytes]:
     iv, tag = data["iv"] or b"", data["tag"] or b""
     if len(iv) != NONCE_BYTES or len(tag) != TAG_BYTES:
-        raise InvalidArgument(f"send the iv ({NONCE_BYTES} bytes) and the tag ({TAG_BYTES}) that encrypting gave")
+        raise InvalidArgument(
+            f"send the iv ({NONCE_BYTES} bytes) and the tag ({TAG_BYTES} bytes) that the encryption returned"
+        )
     return iv, tag
 
 

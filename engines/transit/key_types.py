@@ -137,7 +137,7 @@ def type_of(name: str, parameter_set: str = "") -> KeyType:
         sets = ", ".join(one.parameter_set for one in TYPES.values() if one.api_name == name)
         raise InvalidArgument(f"parameter_set must be one of {sets}", field="parameter_set")
     if parameter_set and parameter_set != found.parameter_set:
-        raise InvalidArgument("keys of this type have no such parameter_set", field="parameter_set")
+        raise InvalidArgument("parameter_set is not valid for this key type", field="parameter_set")
     return found
 
 
@@ -231,11 +231,11 @@ def read_private(kind: KeyType, given: bytes) -> bytes:
     InvalidArgument."""
     if kind.family is Family.AEAD:
         if len(given) != kind.size:
-            raise _no_key(f"a key of this type has {kind.size} bytes")
+            raise _no_key(f"a key of this type must have {kind.size} bytes")
         return given
     if kind.family is Family.HMAC:
         if not HMAC_BYTES_MIN <= len(given) <= HMAC_BYTES_MAX:
-            raise _no_key(f"a key of this type has {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes")
+            raise _no_key(f"a key of this type must have {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes")
         return given
     try:
         loaded = private_keys.read(given)
@@ -257,7 +257,7 @@ def kept_form(kind: KeyType, key: Any) -> bytes:
 def read_public(kind: KeyType, pem: str) -> bytes:
     """An imported public key, as it is kept. Raises InvalidArgument."""
     if not kind.imports_public_key:
-        raise InvalidArgument("only RSA and ECDSA keys can be imported as a public key alone", field="public_key")
+        raise InvalidArgument("only RSA and ECDSA keys can be imported without their private key", field="public_key")
     try:
         loaded = serialization.load_pem_public_key(pem.strip().encode())
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -277,8 +277,8 @@ def _check_type(kind: KeyType, public: Any) -> None:
         case _:
             found = next((name for name, one in _ML_PUBLIC.items() if isinstance(public, one)), "")
     if found != kind.name:
-        raise _no_key(f"it is {'a key of the type ' + found if found else 'of no type that is known here'}")
+        raise _no_key(f"it is {'a key of type ' + found if found else 'of an unsupported type'}")
 
 
 def _no_key(why: str) -> InvalidArgument:
-    return InvalidArgument(f"what was imported is no key of this type: {why}", field="ciphertext")
+    return InvalidArgument(f"the imported key does not match the key type: {why}", field="ciphertext")

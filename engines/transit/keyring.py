@@ -138,7 +138,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Other settings: members of a request, None for those that it does not have."""
         for name in ("min_decryption_version", "min_encryption_version"):
             if (changes[name] or 0) > self.latest:
-                raise InvalidArgument(f"{name} is newer than the newest version, {self.latest}", field=name)
+                raise InvalidArgument(f"{name} is greater than the latest version, {self.latest}", field=name)
         decryption, encryption = changes["min_decryption_version"], changes["min_encryption_version"]
         period_s, ttl_s = changes["auto_rotate_period"], changes["version_ttl"]
         changed = msgspec.structs.replace(
@@ -153,13 +153,13 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         )
         if 0 < changed.min_encryption < changed.min_decryption:
             raise InvalidArgument(
-                "min_encryption_version must not be older than min_decryption_version: what is encrypted could not be"
-                " decrypted",
+                "min_encryption_version must not be less than min_decryption_version: new ciphertexts could"
+                " not be decrypted",
                 field="min_encryption_version",
             )
         if changed != self and self.min_available > min(changed.min_decryption, changed.min_encryption):
             raise InvalidArgument(
-                f"versions before {self.min_available} were trimmed and are gone: no minimum can be older",
+                f"versions before {self.min_available} were trimmed: the minimum versions cannot be lower than that",
                 field="min_decryption_version",
             )
         return changed
@@ -167,12 +167,14 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def trimmed(self, oldest: int) -> Key:
         """Without the versions before `oldest`."""
         if not self.min_encryption:
-            raise InvalidArgument("set min_encryption_version first: nothing before it is trimmed", field=_OLDEST)
+            raise InvalidArgument(
+                "set min_encryption_version first: only versions before it can be trimmed", field=_OLDEST
+            )
         if not max(self.min_available, 1) <= oldest <= min(self.min_encryption, self.min_decryption):
             raise InvalidArgument(
                 f"min_available_version must be {max(self.min_available, 1)} to"
-                f" {min(self.min_encryption, self.min_decryption)}: only versions that neither encrypt nor decrypt are"
-                " trimmed, and none comes back",
+                f" {min(self.min_encryption, self.min_decryption)}: only versions that are disabled for both"
+                " encryption and decryption can be trimmed, and trimming is permanent",
                 field=_OLDEST,
             )
         left = {number: version for number, version in self.versions.items() if number >= oldest}
@@ -181,20 +183,25 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def version_to_use(self, wanted: int) -> int:
         """The version that encrypts or signs; wanted: 0 for the newest."""
         if not 0 <= wanted <= self.latest:
-            raise InvalidArgument(f"key_version is newer than the newest version, {self.latest}", field="key_version")
+            raise InvalidArgument(f"key_version is greater than the latest version, {self.latest}", field="key_version")
         version = wanted or self.latest
         oldest = max(self.min_encryption, self.min_decryption)
         if version < oldest or version not in self.versions:
-            raise InvalidArgument(f"key_version is older than {oldest}, the oldest that is in use", field="key_version")
+            raise InvalidArgument(
+                f"key_version is less than the minimum allowed version, {oldest}", field="key_version"
+            )
         return version
 
     def check_readable(self, version: int, field: str) -> None:
         """Raise InvalidArgument unless what a version made may be decrypted or verified."""
         if version > self.latest:
-            raise InvalidArgument(f"{field} is of a newer version than the key has: is it another key's?", field=field)
+            raise InvalidArgument(
+                f"{field} has a version greater than the key's latest version: it may belong to another key",
+                field=field,
+            )
         if version < self.min_decryption or version not in self.versions:
             raise InvalidArgument(
-                f"{field} is of a version before min_decryption_version, {self.min_decryption}", field=field
+                f"{field} has a version less than min_decryption_version, {self.min_decryption}", field=field
             )
 
     def check_use(self, version: int, operation: str, now: datetime) -> None:
@@ -209,7 +216,10 @@ _OLDEST = "min_available_version"
 def check_period(seconds: int) -> int:
     """A period after which a key is rotated by itself. Raises InvalidArgument."""
     if 0 < seconds < AUTO_ROTATE_S_MIN:
-        raise InvalidArgument("auto_rotate_period must be an hour or more, or 0 for never", field="auto_rotate_period")
+        raise InvalidArgument(
+            "auto_rotate_period must be at least an hour, or 0 to disable automatic rotation",
+            field="auto_rotate_period",
+        )
     return seconds
 
 

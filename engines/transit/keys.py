@@ -32,22 +32,23 @@ VERSIONS_GOOD = 1000
 
 _TERRAFORMS = "min_encryption_versoin"
 
-TYPE = Text("aes256-gcm96 by default.", choices=NAMES)
-PARAMETER_SET = Text("Of ml-dsa: 44, 65 or 87; of ml-kem: 768 or 1024.", bytes_max=8)
-DERIVED = Boolean("Whether a key is derived for each context.", default=False)
-EXPORTABLE = Boolean("Whether its secrets can be read; cannot be taken back.", default=False)
-BACKUP = Boolean("Whether it can be backed up in plaintext; cannot be taken back.", default=False)
-AUTO_ROTATE = Duration("After which time a version is followed by a new one; an hour or more, 0 for never.", default=0)
+TYPE = Text("The key type. Defaults to aes256-gcm96.", choices=NAMES)
+PARAMETER_SET = Text("The parameter set: 44, 65 or 87 for ml-dsa; 768 or 1024 for ml-kem.", bytes_max=8)
+DERIVED = Boolean("Enable key derivation: each request must send a context.", default=False)
+EXPORTABLE = Boolean("Allow exporting the key material. Cannot be disabled once enabled.", default=False)
+BACKUP = Boolean("Allow plaintext backups of the key. Cannot be disabled once enabled.", default=False)
+AUTO_ROTATE = Duration("The interval of automatic rotation: at least an hour, or 0 to disable it.", default=0)
 
 CREATE = {
     "type": TYPE,
     "parameter_set": PARAMETER_SET,
     "key_size": Integer(
-        f"Of the type hmac: {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes; {HMAC_BYTES_MIN} by default.", default=0
+        f"For type hmac: the key size, {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes. Defaults to {HMAC_BYTES_MIN}.",
+        default=0,
     ),
     "derived": DERIVED,
     "convergent_encryption": Boolean(
-        "Whether the same plaintext and context give the same ciphertext. Needs derived.", default=False
+        "Produce the same ciphertext for the same plaintext and context. Requires derived.", default=False
     ),
     "exportable": EXPORTABLE,
     "allow_plaintext_backup": BACKUP,
@@ -55,18 +56,20 @@ CREATE = {
     "context": CONTEXT,
 }
 CONFIG = {
-    "min_decryption_version": Integer("The oldest version that decrypts and verifies."),
-    "min_encryption_version": Integer("The oldest version that encrypts and signs; 0 for the newest alone."),
-    _TERRAFORMS: Integer("The same, as Terraform's provider writes it.", deprecated="min_encryption_version"),
-    "deletion_allowed": Boolean("Whether the key can be deleted."),
+    "min_decryption_version": Integer("The oldest version that may decrypt and verify."),
+    "min_encryption_version": Integer("The oldest version that may encrypt and sign. 0 sets no minimum."),
+    _TERRAFORMS: Integer(
+        "An alias of min_encryption_version that Terraform's provider sends.", deprecated="min_encryption_version"
+    ),
+    "deletion_allowed": Boolean("Allow deleting the key."),
     "exportable": EXPORTABLE,
     "allow_plaintext_backup": BACKUP,
     "auto_rotate_period": Duration(AUTO_ROTATE.help),
-    "version_ttl": Duration("After which time versions that are made from now on expire; 0 for never."),
+    "version_ttl": Duration("The time after which new versions expire. 0 means never."),
 }
-TRIM = {"min_available_version": Integer("The oldest version that is left.", required=True)}
+TRIM = {"min_available_version": Integer("The oldest version to retain.", required=True)}
 READ = {"context": CONTEXT}
-UPSERT = {"disable_upsert": Boolean("Whether encrypting under a name that has no key makes none.")}
+UPSERT = {"disable_upsert": Boolean("Do not create a missing key on an encrypt request.")}
 
 
 async def create(ctx: HandlerContext, view: StorageView) -> Response:
@@ -75,14 +78,14 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
     kind = type_of(data["type"] or DEFAULT, data["parameter_set"])
     size = data["key_size"]
     if kind.family is not Family.HMAC and size:
-        raise InvalidArgument("only keys of the type hmac have a key_size", field="key_size")
+        raise InvalidArgument("key_size is valid only for keys of type hmac", field="key_size")
     if kind.family is Family.HMAC:
         size = size or HMAC_BYTES_MIN
         if not HMAC_BYTES_MIN <= size <= HMAC_BYTES_MAX:
             raise InvalidArgument(f"key_size must be {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes", field="key_size")
     period_s = check_period(data["auto_rotate_period"])
     if (there := await store.find(view, name)) is not None:
-        return await _answer(view, name, there, "there is a key of this name: it stays")
+        return await _answer(view, name, there, "a key with this name already exists and was not changed")
     key = await make(
         ctx,
         view,
@@ -102,7 +105,7 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """A key's settings, and what may be known of its versions."""
     key = await store.find(view, ctx.fields["name"])
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     return await _answer(view, ctx.fields["name"], key, context=ctx.data["context"])
 
 
@@ -146,7 +149,8 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.load(view, name)
     if not key.deletion_allowed:
         raise FailedPrecondition(
-            "this key may not be deleted, for what it encrypted would be lost: set deletion_allowed in its config first"
+            "this key is protected against deletion, which would make its ciphertexts unreadable: set"
+            " deletion_allowed in its configuration first"
         )
     await check_unprotected(view)
     store.remove(view, name, key)
@@ -168,7 +172,9 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
 async def _answer(view: StorageView, name: str, key: Key, *warnings: str, context: bytes = b"") -> Response:
     """A key, and what its owner should know."""
     if len(key.versions) > VERSIONS_GOOD:
-        warnings += (f"the key has {len(key.versions)} versions, which every request reads: trim the oldest ones",)
+        warnings += (
+            f"the key has {len(key.versions)} versions, which slows every request down: trim the oldest versions",
+        )
     return Response(data=await _shown(view, name, key, context), warnings=warnings)
 
 

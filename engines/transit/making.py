@@ -41,9 +41,13 @@ async def make(
 ) -> Key:
     """A new key with its first version. settings: other members of `Key`."""
     if convergent and not derived:
-        raise InvalidArgument("convergent encryption needs a derived key: set derived", field="convergent_encryption")
+        raise InvalidArgument(
+            "convergent encryption requires key derivation: set derived", field="convergent_encryption"
+        )
     if derived and (not kind.derives or (convergent and not kind.encrypts)):
-        raise InvalidArgument(f"no key is derived from one of the type {kind.name}", field="derived")
+        raise InvalidArgument(
+            f"a key of type {kind.name} does not support key derivation with these settings", field="derived"
+        )
     version, secret = await _version(means, kind, key_size, CONVERGENT if convergent else 0)
     key = Key(
         id=new_id(means),
@@ -63,7 +67,7 @@ async def make(
 async def rotate(means: Means, view: StorageView, name: str, key: Key) -> Key:
     """A key with a version more."""
     if key.in_hsm:
-        raise FailedPrecondition("this key is in a hardware security module: make its next version at versions/<name>")
+        raise FailedPrecondition("this key is in an HSM: create its next version at versions/<name>")
     version, secret = await _version(means, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
     rotated = key.with_version(await _separate_cbc(view, key, version))
     store.save(view, name, key, rotated, {rotated.latest: secret})

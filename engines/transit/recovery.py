@@ -47,7 +47,7 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     await check_free(view, name)
     held = await rules(view)
     deleted = Deleted(key=key, deleted=ctx.now, purged=held.purged(ctx.now), protected=held.purge_protection)
@@ -74,7 +74,7 @@ async def recover(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     deleted = await _load(view, name)
     if await store.find(view, name) is not None:
-        raise AlreadyExists("there is another key of this name: delete that one first")
+        raise AlreadyExists("another key with this name exists: delete that key first")
     _forget(view, name, deleted)
     store.save(view, name, None, deleted.key, {})
     return Response(data=await described(view, name, deleted.key, deleted.key.latest))
@@ -85,10 +85,13 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     deleted = await _load(view, name)
     if deleted.protected:
-        raise FailedPrecondition("this key is under purge protection: it is removed when its time is over")
+        raise FailedPrecondition(
+            "this key is under purge protection: it is removed when its recovery window has passed"
+        )
     if deleted.key.obeys_deletion_allowed and not deleted.key.deletion_allowed:
         raise FailedPrecondition(
-            "this key may not be purged before its time: recover it and set deletion_allowed at keys/<name>/config"
+            "this key cannot be purged during its recovery window: recover it and set deletion_allowed at"
+            " keys/<name>/config"
         )
     _remove(view, name, deleted)
     return Response()
@@ -137,7 +140,7 @@ async def _shown(view: StorageView, name: str, deleted: Deleted) -> dict[str, An
 async def _load(view: StorageView, name: str) -> Deleted:
     found = await _find(view, name)
     if found is None:
-        raise NotFound("there is no deleted key of this name")
+        raise NotFound("no deleted key with this name exists")
     return found
 
 
@@ -152,5 +155,5 @@ def _parse(record: bytes | None) -> Deleted | None:
         found = msgspec.msgpack.decode(record, type=Deleted)
         _ = found.key.kind, found.key.versions[found.key.latest]
     except (*MALFORMED, KeyError):
-        raise Corruption("a deleted key's record does not parse: restore this node from its peers") from None
+        raise Corruption("a deleted key's record is corrupt: restore this node from its peers") from None
     return found

@@ -17,7 +17,11 @@ from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 _SEALED_UNDER = "config/backup-key"
 _KIND = "transit key"
 
-RESTORE = {"backup": Base64("What `sealed-backup` gave.", bytes_max=BACKUP_BYTES_MAX, required=True, secret=True)}
+RESTORE = {
+    "backup": Base64(
+        "The value that sealed-backup/<name> returned.", bytes_max=BACKUP_BYTES_MAX, required=True, secret=True
+    )
+}
 
 
 class _Backup(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,7 +35,7 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     secrets = {number: await store.material(view, key, number) for number in key.versions}
     content = msgspec.msgpack.encode(_Backup(name=name, key=key, secrets=secrets))
     backup = await sealed(ctx, view, _SEALED_UNDER, _KIND, content)
@@ -44,10 +48,12 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     try:
         found = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
-        raise InvalidArgument("this backup was made by a newer version: upgrade this node", field="backup") from None
+        raise InvalidArgument(
+            "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
+        ) from None
     await check_may_create(ctx, f"versions/{found.name}")
     if await store.find(view, found.name) is not None:
-        raise AlreadyExists("there is a key of this name: delete and purge it first")
+        raise AlreadyExists("a key with this name already exists: delete and purge it first")
     await check_free(view, found.name)
     await check_restorable(view, found.key)
     store.save(view, found.name, None, found.key, found.secrets)

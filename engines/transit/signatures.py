@@ -64,11 +64,13 @@ class Form:
         """Raise InvalidArgument for what a type of keys cannot do."""
         if self.hash == NO_HASH and not (kind.family is Family.RSA and self.prehashed and self.algorithm == PKCS1):
             raise InvalidArgument(
-                "hash_algorithm none is for RSA keys, with prehashed and signature_algorithm=pkcs1v15",
+                "hash_algorithm none requires an RSA key, prehashed and signature_algorithm=pkcs1v15",
                 field="hash_algorithm",
             )
         if self.prehashed and kind.family in (Family.ED25519, Family.ML_DSA):
-            raise InvalidArgument("keys of this type hash by themselves: send the data", field="prehashed")
+            raise InvalidArgument(
+                "this key type does not support prehashed input: send the data itself", field="prehashed"
+            )
 
 
 def sign(kind: KeyType, secret: bytes, data: bytes, form: Form) -> bytes:
@@ -120,8 +122,8 @@ def from_text(text: str, form: Form) -> bytes:
         return base64.b64decode(text, validate=True)
     except (ValueError, binascii.Error):
         raise InvalidArgument(
-            f"signature must be base64{'url' if form.marshaling == JWS else ''} after its version: see"
-            " marshaling_algorithm",
+            f"signature must be base64{'url' if form.marshaling == JWS else ''} after its version prefix:"
+            " check marshaling_algorithm",
             field="signature",
         ) from None
 
@@ -132,7 +134,7 @@ def _asn1(signature: bytes, form: Form) -> bytes:
     try:
         utils.decode_dss_signature(signature)
     except ValueError:
-        raise InvalidArgument("signature is none in ASN.1: see marshaling_algorithm", field="signature") from None
+        raise InvalidArgument("signature is not valid ASN.1: check marshaling_algorithm", field="signature") from None
     return signature
 
 
@@ -141,7 +143,7 @@ def digest_for(data: bytes, form: Form) -> bytes:
     if not form.prehashed:
         return digest_of(form.hash, data)
     if form.hash != NO_HASH and len(data) != _HASHES[form.hash]().digest_size:
-        raise InvalidArgument(f"input must be a digest of {form.hash}, since it is said to be prehashed", field="input")
+        raise InvalidArgument(f"with prehashed, input must be a {form.hash} digest", field="input")
     return data
 
 

@@ -38,25 +38,29 @@ from holdfast.proto.errors import InvalidArgument
 
 _SIGNATURE_BYTES_MAX = 64 * 1024
 
-_INPUT = Base64("The data.", bytes_max=DATA_BYTES_MAX)
+_INPUT = Base64("The input data.", bytes_max=DATA_BYTES_MAX)
 SIGN: Mapping[str, Field] = {"input": _INPUT, "context": CONTEXT}
 HMAC: Mapping[str, Field] = {"input": _INPUT}
 VERIFY: Mapping[str, Field] = {
     "input": _INPUT,
     "context": CONTEXT,
-    "signature": Text("What `sign` gave.", bytes_max=_SIGNATURE_BYTES_MAX),
-    "hmac": Text("What `hmac` gave, instead of a signature.", bytes_max=_SIGNATURE_BYTES_MAX),
+    "signature": Text("The signature to verify, as sign/<name> returned it.", bytes_max=_SIGNATURE_BYTES_MAX),
+    "hmac": Text(
+        "The HMAC to verify, as hmac/<name> returned it, instead of a signature.", bytes_max=_SIGNATURE_BYTES_MAX
+    ),
 }
 
 _HASH = HashName("The hash function; sha2-256 by default.", choices=(*HASHES, NO_HASH))
 _FORM: Mapping[str, Field] = {
     "hash_algorithm": _HASH,
-    "algorithm": HashName("As hash_algorithm.", choices=_HASH.choices, deprecated="hash_algorithm"),
-    "prehashed": Boolean("Whether the input is a digest already.", default=False),
-    "signature_algorithm": Text("Of RSA keys; pss by default.", choices=(PSS, PKCS1)),
-    "marshaling_algorithm": Text("How the signature is written; asn1 by default.", choices=(ASN1, JWS)),
+    "algorithm": HashName("An alias of hash_algorithm.", choices=_HASH.choices, deprecated="hash_algorithm"),
+    "prehashed": Boolean("Whether the input is already a digest.", default=False),
+    "signature_algorithm": Text("The signature algorithm for RSA keys. Defaults to pss.", choices=(PSS, PKCS1)),
+    "marshaling_algorithm": Text("The encoding of the signature. Defaults to asn1.", choices=(ASN1, JWS)),
     "salt_length": Text(
-        "Of pss: auto, hash or a number of bytes.", pattern="auto|hash|[0-9]{1,3}", rule="auto, hash or a number"
+        "The salt length for pss: auto, hash or a number of bytes.",
+        pattern="auto|hash|[0-9]{1,3}",
+        rule="auto, hash or a number",
     ),
 }
 SIGN_REQUEST = {**with_batch(SIGN), **_FORM, "key_version": KEY_VERSION}
@@ -77,7 +81,7 @@ async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
     in_hsm = bool(key.versions[version].hsm)
     secret = Material(key=b"", hmac_key=b"") if in_hsm else await store.material(view, key, version)
     if not secret.key and not in_hsm:
-        raise InvalidArgument("only the public key of this version was imported: it does not sign", field="name")
+        raise InvalidArgument("this version cannot sign: only its public key was imported", field="name")
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         private = signing_seed(key, version, secret, item["context"])
@@ -102,7 +106,9 @@ async def verify(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     items = ctx.data["batch_input"] or (ctx.data,)
     given = {name for name in ("signature", "hmac") if any(item.get(name) for item in items)}
     if len(given) != 1 or not all(item.get(*given) for item in items):
-        raise InvalidArgument("send a signature or an hmac, the same for all items of a batch", field="signature")
+        raise InvalidArgument(
+            "send either signature or hmac, and use the same parameter in all items of a batch", field="signature"
+        )
     if given == {"hmac"}:
         return await _verify_hmacs(hsm, ctx, view, key)
     form, secrets = _form(ctx, key), store.Materials(view, key)
@@ -152,7 +158,7 @@ async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: K
         try:
             given = base64.b64decode(text, validate=True)
         except (ValueError, binascii.Error):
-            raise InvalidArgument("hmac must be base64 after its version", field="hmac") from None
+            raise InvalidArgument("hmac must be base64 after its version prefix", field="hmac") from None
         digest = await _hmac(hsm, key, secrets, version, item["input"] or b"", algorithm)
         return {"valid": hmacs.compare_digest(digest, given)}
 
@@ -162,7 +168,7 @@ async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: K
 def _form(ctx: HandlerContext, key: Key) -> Form:
     """How a request wants its signatures. Raises InvalidArgument where the key gives none."""
     if not key.kind.signs:
-        raise InvalidArgument(f"a key of the type {key.type} neither signs nor verifies", field="name")
+        raise InvalidArgument(f"a key of type {key.type} does not support signing or verification", field="name")
     data = ctx.data
     form = Form(
         hash=_algorithm(ctx, "hash_algorithm", _HASH.choices),

@@ -45,20 +45,17 @@ async def load(view: StorageView, name: str) -> Key:
     """A key that a request needs. Raises InvalidArgument, which is how Vault's clients know it."""
     key = await find(view, name)
     if key is None:
-        raise InvalidArgument("there is no key of this name: create it at keys/<name>", field="name")
+        raise InvalidArgument("no key with this name exists: create it at keys/<name>", field="name")
     return key
 
 
 async def material(view: StorageView, key: Key, version: int) -> Material:
     """The secrets of a version. Raises FailedPrecondition for one that is in a hardware security module."""
     if key.versions[version].hsm:
-        raise FailedPrecondition(
-            "this key is in a hardware security module and never leaves it: it is used as every key, and backed up with"
-            " the module"
-        )
+        raise FailedPrecondition("this key is in an HSM and never leaves it: use the HSM's own backup")
     record = await view.get(f"material/{key.id}/{version}")
     if record is None:
-        raise Corruption("a version of a key has no material: restore this node from its peers")
+        raise Corruption("a key version has no key material: restore this node from its peers")
     return _material(record)
 
 
@@ -78,7 +75,7 @@ def _material(record: bytes) -> Material:
         found = _MATERIAL_DECODER.decode(record)
     except MALFORMED:
         # Not chained: the cause may quote the record.
-        raise Corruption("a version of a key does not parse: restore this node from its peers") from None
+        raise Corruption("a key version is corrupt: restore this node from its peers") from None
     _check_format(found.format)
     return found
 
@@ -103,7 +100,7 @@ def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: 
     if after != before:
         record = msgspec.msgpack.encode(after)
         if len(record) > KEY_BYTES_MAX:
-            raise FailedPrecondition("the key has as many versions as it may: trim the oldest ones")
+            raise FailedPrecondition("the key has reached its maximum number of versions: trim the oldest versions")
         view.put(f"{KEYS}/{name}", record)
     for version in _versions(before) - (after.versions.keys() if before and before.id == after.id else set()):
         assert before is not None, "it has versions"
@@ -175,10 +172,10 @@ def _parse(record: bytes | None) -> Key | None:
         _check_format(key.format)
         _ = key.kind, key.versions[key.latest]
     except (*MALFORMED, KeyError):
-        raise Corruption("a key's record does not parse: restore this node from its peers") from None
+        raise Corruption("a key's record is corrupt: restore this node from its peers") from None
     return key
 
 
 def _check_format(number: int) -> None:
     if number != 1:
-        raise Corruption(f"a key has format {number}, this engine reads 1: upgrade this node")
+        raise Corruption(f"a key has the unsupported format {number}: upgrade this node")

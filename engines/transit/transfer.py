@@ -42,9 +42,11 @@ AES_BYTES = 32
 _HASHES = {"sha1": hashes.SHA1, **{f"sha{bits}": getattr(hashes, f"SHA{bits}") for bits in (224, 256, 384, 512)}}
 
 _MATERIAL = {
-    "ciphertext": Base64("The key, wrapped for the key at `wrapping_key`.", bytes_max=16 * 1024, secret=True),
-    "public_key": Text("A public key in PEM, instead.", bytes_max=16 * 1024),
-    "hash_function": Text("Of OAEP; SHA256 by default.", bytes_max=16),
+    "ciphertext": Base64(
+        "The key to import, wrapped with the public key from `wrapping_key`.", bytes_max=16 * 1024, secret=True
+    ),
+    "public_key": Text("A public key in PEM, instead of ciphertext.", bytes_max=16 * 1024),
+    "hash_function": Text("The hash function of RSA-OAEP. Defaults to SHA256.", bytes_max=16),
 }
 IMPORT = {
     **_MATERIAL,
@@ -53,18 +55,20 @@ IMPORT = {
     "derived": DERIVED,
     "exportable": EXPORTABLE,
     "allow_plaintext_backup": BACKUP,
-    "allow_rotation": Boolean("Whether versions may be made here, too.", default=False),
+    "allow_rotation": Boolean("Allow rotating the imported key in Holdfast.", default=False),
     "auto_rotate_period": AUTO_ROTATE,
     "context": CONTEXT,
-    "hsm": Boolean("Whether the key goes to the nodes' hardware security module, and stays there.", default=False),
+    "hsm": Boolean("Store the key in the HSM, which it never leaves.", default=False),
 }
 IMPORT_VERSION = {
     **_MATERIAL,
-    "version": Integer("A version that has its public key only, to be given its private key.", default=0),
+    "version": Integer("An existing version that has only a public key, to add the private key to.", default=0),
 }
 RESTORE = {
-    "backup": Text("What `backup` gave, here or in Vault.", bytes_max=1024 * 1024, required=True, secret=True),
-    "force": Boolean("Whether a key of this name is replaced.", default=False),
+    "backup": Text(
+        "The value that backup/<name> returned in Holdfast or Vault.", bytes_max=1024 * 1024, required=True, secret=True
+    ),
+    "force": Boolean("Replace an existing key with the same name.", default=False),
 }
 
 
@@ -82,13 +86,17 @@ async def import_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
     data, name = ctx.data, ctx.fields["name"]
     kind = type_of((data["type"] or DEFAULT).lower(), data["parameter_set"])
     if await store.find(view, name) is not None:
-        raise AlreadyExists("there is a key of this name: import_version gives an imported key a newer version")
+        raise AlreadyExists(
+            "a key with this name already exists: use import_version to add a version to an imported key"
+        )
     if data["derived"] and not kind.derives:
-        raise InvalidArgument(f"no key is derived from one of the type {kind.name}", field="derived")
+        raise InvalidArgument(f"a key of type {kind.name} does not support key derivation", field="derived")
     if data["auto_rotate_period"] and not data["allow_rotation"]:
-        raise InvalidArgument("auto_rotate_period needs allow_rotation", field="auto_rotate_period")
+        raise InvalidArgument("auto_rotate_period requires allow_rotation", field="auto_rotate_period")
     if data["hsm"] and (data["derived"] or data["exportable"] or data["allow_plaintext_backup"]):
-        raise InvalidArgument("a key in the HSM is neither derived nor exportable, and has no backup here", field="hsm")
+        raise InvalidArgument(
+            "a key in the HSM supports none of derived, exportable and allow_plaintext_backup", field="hsm"
+        )
     version, secret = await _given(ctx, view, kind)
     rotation = {"allow_rotation": data["allow_rotation"], "auto_rotate_s": check_period(data["auto_rotate_period"])}
     if data["hsm"]:
@@ -114,7 +122,7 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
     name = ctx.fields["name"]
     key = await store.load(view, name)
     if not key.imported:
-        raise FailedPrecondition("this key's newest version was made here: rotate it instead")
+        raise FailedPrecondition("this key's latest version was generated, not imported: rotate the key instead")
     version, secret = await _given(ctx, view, key.kind)
     if key.in_hsm:
         return await _to_hsm(hsm, ctx, view, key, key.kind, secret, {})
@@ -125,7 +133,7 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
         there = key.versions.get(number)
         if there is None or there.has_private or there.public != version.public or not version.has_private:
             raise InvalidArgument(
-                "only a version that has its public key alone is given a key, and only the private one to that",
+                "version must name a version that has only a public key, and the imported private key must match it",
                 field="version",
             )
         secret = msgspec.structs.replace(secret, hmac_key=(await store.material(view, key, number)).hmac_key)
@@ -148,7 +156,9 @@ async def _to_hsm(
 ) -> Response:
     """Put a version into the HSM. settings: members that the key gets."""
     if not secret.key or ctx.data.get("version"):
-        raise InvalidArgument("a public key alone is not kept in the HSM: send the private one", field="ciphertext")
+        raise InvalidArgument(
+            "the HSM does not store a public key without its private key: send the private key", field="ciphertext"
+        )
 
     def changed(key: Key) -> Key:
         return msgspec.structs.replace(key, **settings)
@@ -171,8 +181,9 @@ async def _given(ctx: HandlerContext, view: StorageView, kind: KeyType) -> tuple
     found = None if wrapping is None else await ctx.compute(_unwrapped, wrapping, wrapped, hashed)
     if found is None:
         raise InvalidArgument(
-            "ciphertext does not open: send an AES key of 32 bytes, encrypted with RSA-OAEP for this mount's"
-            " wrapping_key and with the same hash_function, then the key itself, wrapped with that by AES-KWP",
+            "ciphertext cannot be decrypted: send a 32-byte AES key, encrypted with RSA-OAEP for this mount's"
+            " wrapping_key using hash_function, followed by the target key, wrapped with that AES key using"
+            " AES-KWP",
             field="ciphertext",
         )
     return imported_version(ctx, kind, await ctx.compute(read_private, kind, found))
@@ -195,7 +206,8 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.load(view, name)
     if not (key.exportable and key.allow_plaintext_backup):
         raise FailedPrecondition(
-            "this key cannot be backed up: its config can allow it, for good, by exportable and allow_plaintext_backup"
+            "this key cannot be backed up: set exportable and allow_plaintext_backup in its configuration,"
+            " which cannot be undone"
         )
     changed = msgspec.structs.replace(key, backed_up=Moment(ctx.now, key.latest))
     store.save(view, name, key, changed, {})
@@ -208,10 +220,14 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     named, key, secrets = await ctx.compute(backup.read, ctx.data["backup"], new_id(ctx))
     name = ctx.fields.get("name") or named
     if not name or "/" in name or name in (".", "..") or not name.isprintable():
-        raise InvalidArgument("the backup's name cannot be one here: restore it as restore/<name>", field="backup")
+        raise InvalidArgument(
+            "the key name in the backup is not valid in Holdfast: restore it at restore/<name>", field="backup"
+        )
     before = await store.find(view, name)
     if before is not None and not ctx.data["force"]:
-        raise AlreadyExists("there is a key of this name: restore it under another, or replace this one with force")
+        raise AlreadyExists(
+            "a key with this name already exists: restore it under another name, or set force to replace it"
+        )
     if before is not None:
         await check_unprotected(view)
     await check_restorable(view, key)

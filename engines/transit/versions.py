@@ -23,16 +23,14 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 CREATE = {
     "type": TYPE,
     "private_key": Base64(
-        "A key made elsewhere: PKCS #8 in DER, or the bytes of a symmetric one.", bytes_max=16 * 1024, secret=True
+        "A key to import: PKCS #8 in DER, or the bytes of a symmetric key.", bytes_max=16 * 1024, secret=True
     ),
-    "hsm": Boolean(
-        "Whether the key is made in the nodes' hardware security module, or put there, and stays with all its versions."
-    ),
+    "hsm": Boolean("Generate or import the key in the HSM. All its versions stay there."),
     **attributes.MEMBERS,
 }
 UPDATE = attributes.MEMBERS
 LIST_VERSIONS = {
-    "after": Integer("The last of the page before.", default=0),
+    "after": Integer("The last version number of the previous page.", default=0),
     "limit": Limit("The maximum number of versions to return. If omitted, 0 or negative, all are returned."),
 }
 LIST_KEYS = PAGING
@@ -49,12 +47,13 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     before = await store.find(view, name)
     kind = TYPES.get(ctx.data["type"] or (before.type if before else DEFAULT))
     if kind is None:
-        raise InvalidArgument("type must name a parameter set, too, such as ml-dsa-65", field="type")
+        raise InvalidArgument("type must include a parameter set, such as ml-dsa-65", field="type")
     held = before
     if before is not None and before.kind is not kind:
         if not before.kind.family is kind.family is Family.RSA:
             raise InvalidArgument(
-                f"this key is one of the type {before.type}, and only RSA keys change their size: use another name",
+                f"the key has type {before.type}, and only RSA keys can change their size between versions:"
+                " use another name",
                 field="type",
             )
         held = msgspec.structs.replace(before, type=kind.name)
@@ -62,9 +61,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         await check_free(view, name)
     in_hsm = bool(before and before.in_hsm) if ctx.data["hsm"] is None else ctx.data["hsm"]
     if before is not None and before.in_hsm is not in_hsm:
-        raise InvalidArgument(
-            "a key has all its versions in the hardware security module, or none: use another name", field="hsm"
-        )
+        raise InvalidArgument("either all versions of a key are in the HSM or none: use another name", field="hsm")
     if in_hsm:
         held_rules = (await rules(view)).shown()
         if given is None:
@@ -118,7 +115,7 @@ async def versions(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     numbers = [number for number in sorted(key.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
     info = {str(number): await described(view, name, key, number) async for number in paced(numbers)}
     return Response(data={"keys": list(info), "key_info": info})
@@ -128,7 +125,7 @@ async def _asked(ctx: HandlerContext, view: StorageView) -> tuple[str, Key, int]
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
-        raise NotFound("there is no key of this name")
+        raise NotFound("no key with this name exists")
     return name, key, number_of(key, ctx.fields["version"])
 
 

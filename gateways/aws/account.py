@@ -1,4 +1,4 @@
-"""An account for the time of one request: what the operations ask core by, and how they find secrets."""
+"""The context of one AWS request: operations use it to call core and to resolve secret ids."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _BOM = b"\xef\xbb\xbf"
 
 
 class Account:
-    """handle: core's. body: the request's. now: the time of the request."""
+    """The context of one request. handle: `Core.handle`. body, now: the request's body and time."""
 
     def __init__(self, handle: Handle, call: Call, places: AwsPlaces, body: bytes, now: datetime) -> None:
         self._handle = handle
@@ -37,46 +37,48 @@ class Account:
 
     @property
     def mount(self) -> str:
-        """The path of the mount with the secrets, with those of its namespaces."""
+        """The path of the secrets mount, including its namespace."""
         return f"{self._call.namespace.strip('/')}/{self.places.secrets}".strip("/")
 
     def members(self, form: type[T]) -> T:
-        """What the request says. Refuses what is not as declared, and quotes nothing of it."""
+        """Decode and validate the request's body. Errors never quote it."""
         check_value_count(self._body)
         try:
             return msgspec.json.decode(self._body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:
-            raise refused(INVALID_PARAMETER, f"the request is not as it should be: {misfit(error)}") from None
+            raise refused(INVALID_PARAMETER, f"invalid request: {misfit(error)}") from None
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise refused("SerializationException", "the request must be a JSON object in UTF-8") from None
 
     async def ask(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
-        """What core answers about a path of the mount. Raises as core; members that are None are not sent."""
+        """Send a request for a path in the mount, omitting parameters that are None. Raises as `Core.handle`."""
         given = {name: value for name, value in (data or {}).items() if value is not None}
         request = request_of(self._call, operation, f"{self.places.secrets}/{path}", given, needs=VERSIONED_SECRETS)
         return data_of(await self._handle(request))
 
     async def ask_cluster(self, path: str) -> dict[str, Any]:
-        """What core answers about the cluster itself."""
+        """Read a path in the root namespace."""
         call = msgspec.structs.replace(self._call, namespace="")
         return data_of(await self._handle(request_of(call, Operation.READ, path)))
 
     async def path(self, secret_id: str) -> str:
-        """Where a secret is, by its name or its ARN. Raises NotFound for the ARN of one that is gone."""
+        """Resolve a name or an ARN to a path. Raises NotFound for the ARN of a secret that no longer exists."""
         if not secret_id.startswith("arn:"):
             return path_of(secret_id)
         return (await self.found(secret_id, self.described))[0]
 
     async def described(self, path: str) -> dict[str, Any]:
-        """All that is known of a secret."""
+        """Read all metadata of a secret."""
         return await self.ask(Operation.READ, f"metadata/{path}", {"details": True})
 
     async def found(
         self, secret_id: str, read: Callable[[str], Awaitable[dict[str, Any]]]
     ) -> tuple[str, dict[str, Any]]:
-        """A secret's path, and what reading it gives, which has the secret's `id`, itself or in `secret`.
+        """Resolve a name or an ARN, and return the path and the result of `read`, which has the secret's `id` at the
+        top level or in `secret`.
 
-        An ARN names a secret only as long as that one has the name: its end says which."""
+        An ARN's suffix identifies one secret, so it does not match a later secret with the same name.
+        """
         if not secret_id.startswith("arn:"):
             return path_of(secret_id), await read(path_of(secret_id))
         whole = self.places.name_in(secret_id)
@@ -88,9 +90,9 @@ class Account:
                 found = {}
             if found and suffix_of((found.get("secret") or found)["id"]) == suffix:
                 return path_of(name), found
-        return path_of(whole), await read(path_of(whole))  # an ARN without its end does, too
+        return path_of(whole), await read(path_of(whole))  # a partial ARN, without the suffix
 
     def shown(self, path: str, secret: dict[str, Any]) -> dict[str, Any]:
-        """The members by which every answer says which secret it is about."""
+        """Return the fields that identify a secret in every response."""
         name = name_of(path)
         return {"ARN": self.places.arn(name, secret["id"]), "Name": name}

@@ -1,4 +1,4 @@
-"""Answers in the forms of AWS's JSON protocol. Pure."""
+"""Responses in AWS's JSON protocol. Pure."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 
 class Answer(NamedTuple):
-    """What is sent back."""
+    """An HTTP response with a JSON body."""
 
     body: dict[str, Any]
     status: int = 200
@@ -15,10 +15,10 @@ class Answer(NamedTuple):
 
 
 def unix_time(text: str) -> float | None:
-    """A time as AWS sends it, from one as the engine gives it; None for none."""
+    """Convert an RFC 3339 time to Unix seconds; None for the empty string."""
     return round(datetime.fromisoformat(text).timestamp(), 3) if text else None
 
 
 def without_none(**members: Any) -> dict[str, Any]:
-    """What has a value: AWS leaves out the rest."""
+    """Return the fields that are not None, because AWS omits those."""
     return {name: value for name, value in members.items() if value is not None}

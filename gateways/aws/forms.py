@@ -1,4 +1,4 @@
-"""Forms of members that several operations have, with the limits that AWS documents."""
+"""Parameter types that several operations share, with the limits that AWS documents."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TagKey = Annotated[str, msgspec.Meta(min_length=1, max_length=128)]
 
 
 class Form(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """A request's members, or a part of them. Others are left out, as AWS does."""
+    """The parameters of a request, or a nested object. Unknown parameters are ignored, as in AWS."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__}>"
@@ -37,14 +37,14 @@ class ById(Form, frozen=True, kw_only=True):
 
 
 class Tag(Form, frozen=True, kw_only=True):
-    """A name and a value."""
+    """A tag of a secret."""
 
     key: TagKey
     value: Annotated[str, msgspec.Meta(max_length=256)] = ""
 
 
 class Value(Form, frozen=True, kw_only=True):
-    """What a version holds, and the id that it gets."""
+    """The value and the id of a new version."""
 
     client_request_token: VersionId | None = None
     secret_string: Annotated[str, msgspec.Meta(min_length=1)] | None = None
@@ -52,23 +52,23 @@ class Value(Form, frozen=True, kw_only=True):
 
     @property
     def given(self) -> bool:
-        """Whether there is one. Refuses two."""
+        """Whether the request has a value. Raises InvalidArgument if it has both kinds."""
         if self.secret_string is not None and self.secret_binary is not None:
-            raise refused(INVALID_PARAMETER, "SecretString and SecretBinary are sent both: send one of them")
+            raise refused(INVALID_PARAMETER, "send either SecretString or SecretBinary, not both")
         return self.secret_string is not None or self.secret_binary is not None
 
     def checked(self) -> None:
-        """Refuse one that is too large."""
+        """Raise InvalidArgument if the value is too large."""
         size = len(self.secret_binary or (self.secret_string or "").encode())
         if size > VALUE_BYTES_MAX:
             raise refused(INVALID_PARAMETER, f"the value has {size} bytes: at most {VALUE_BYTES_MAX} are allowed")
 
 
 def tags_of(tags: tuple[Tag, ...]) -> dict[str, str]:
-    """Tags by name. Refuses names that AWS keeps to itself, and the same one twice."""
+    """Return the tags by key. Raises InvalidArgument for duplicate keys and for the reserved prefix "aws:"."""
     found = {tag.key: tag.value for tag in tags}
     if len(found) != len(tags):
-        raise refused(INVALID_PARAMETER, "a tag's key is given twice")
+        raise refused(INVALID_PARAMETER, "Tags contains a duplicate key")
     if any(key.lower().startswith("aws:") for key in found):
-        raise refused(INVALID_PARAMETER, 'the keys of tags do not begin with "aws:"')
+        raise refused(INVALID_PARAMETER, 'tag keys must not begin with "aws:"')
     return found

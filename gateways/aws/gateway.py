@@ -1,7 +1,7 @@
-"""AWS Secrets Manager's API over ASGI: reads a request, checks its signature, and has core serve what it comes to.
+"""AWS Secrets Manager's API over ASGI: parses a request, verifies its signature, and dispatches its operation.
 
-Every operation is a POST to "/", named by the header X-Amz-Target (JSON 1.1). `secrets.py`, `lists.py` and others
-translate; nothing here decides about secrets.
+Every operation is a POST to "/", named by the X-Amz-Target header (JSON 1.1). `secrets.py`, `lists.py` and the other
+modules translate operations to core requests.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ from holdfast.proto.errors import (
 TARGET = b"x-amz-target"
 
 RENEWALS = 8
-"""How often in its period a node renews an access key that is in use."""
+"""How many times per period a node renews an access key that is in use."""
 
 RENEWED_MAX = 10_000
 
@@ -92,8 +92,10 @@ class _Asked(msgspec.Struct, frozen=True):
 
 
 class AwsGateway:
-    """An ASGI application for requests with the header `TARGET`. handle: core's. signer: tells whose an access key is,
-    or a token that came with the request. now: the wall clock."""
+    """The ASGI application for requests with the header `TARGET`.
+
+    handle: `Core.handle`. signer: looks up the credentials of an access key id or a session token. now: the wall clock.
+    """
 
     def __init__(
         self,
@@ -110,10 +112,10 @@ class AwsGateway:
         self._places = places
         self._now = now
         self._renewed: dict[str, datetime] = {}
-        """When this node last renewed an access key that lives on only so, by its id."""
+        """When this node last renewed each periodic access key, by key id."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
+        """Serve one request."""
         request_id = ""
 
         def call_of(source: Scope, call_id: str) -> Call:
@@ -140,7 +142,7 @@ class AwsGateway:
             (b"content-length", b"%d" % len(encoded)),
             (b"cache-control", b"no-store"),
             (b"x-amzn-requestid", request_id.encode()),
-            (b"date", format_datetime(self._now(), usegmt=True).encode()),  # by which clients set their clocks right
+            (b"date", format_datetime(self._now(), usegmt=True).encode()),  # clients correct their clock skew with it
             *answer.headers,
         ]
         start = {"type": "http.response.start", "status": answer.status, "headers": headers}
@@ -154,11 +156,11 @@ class AwsGateway:
         signer = await self._signer(said.key_id, token)
         if signer is None or not said.made_with(signer.secret):
             await self._refuse(call)
-            signer = await self._signer(said.key_id, token)  # what another node has just made is known here by now
+            signer = await self._signer(said.key_id, token)  # this node has now caught up, so it knows new keys
             if signer is None:
-                raise refused("UnrecognizedClientException", "there is no such access key, or it was revoked")
+                raise refused("UnrecognizedClientException", "the access key does not exist or was revoked")
             if not said.made_with(signer.secret):
-                raise refused("InvalidSignatureException", "this key did not sign this request: see to its secret")
+                raise refused("InvalidSignatureException", "the signature does not match: check the secret access key")
         call = msgspec.structs.replace(call, token=signer.token, namespace=signer.namespace)
         if is_large(body):  # a session token is its own signing secret, so the signature does not show that it is valid
             await self._bodies.authenticate(call, Operation.UPDATE, f"{self._places.secrets}/config")
@@ -166,12 +168,12 @@ class AwsGateway:
         serve = _SERVED.get(_operation(scope))
         if serve is None:
             raise refused(
-                "UnknownOperationException", "there is no such operation: see docs/reference/aws-secrets-manager.md"
+                "UnknownOperationException", "the operation is not supported: see docs/reference/aws-secrets-manager.md"
             )
         return Answer(await serve(Account(self._handle, call, self._places, body, now)))
 
     async def _renew(self, key_id: str, signer: Signer, call: Call) -> None:
-        """Renew the token of an access key that is in use, several times a period. AWS's clients know of no renewal."""
+        """Renew the token of an access key that is in use, several times per period: AWS clients never renew."""
         now = self._now()
         last = self._renewed.get(key_id)
         if not signer.period_s or (last is not None and now - last < timedelta(seconds=signer.period_s / RENEWALS)):
@@ -180,18 +182,18 @@ class AwsGateway:
             self._renewed.clear()
         self._renewed[key_id] = now
         own = msgspec.structs.replace(call, request_id=None)
-        # Where it cannot be renewed now, or at all, the token lives until its end all the same.
+        # If the renewal fails, the token remains valid until it expires.
         with contextlib.suppress(FailedPrecondition, PermissionDenied, Unavailable, Overloaded, OutcomeUnknown):
             await self._handle(request_of(own, Operation.UPDATE, "auth/token/renew-self"))
 
     async def _refuse(self, call: Call) -> None:
-        """Have core refuse a request without a token, so that a stranger is limited and recorded as everywhere."""
+        """Send core a request without a token, so that the failed attempt is rate-limited and audited."""
         account = Account(self._handle, call, self._places, b"", self._now())
         try:
             await account.ask(Operation.READ, "config")
         except Unauthenticated:
             return
-        raise AssertionError("a request without a token was answered")
+        raise AssertionError("a request without a token succeeded")
 
 
 async def token_of_access_key(
@@ -214,8 +216,10 @@ def _signature_of(scope: Scope, body: bytes, now: datetime) -> Signed:
 
 
 def _request_id_of(scope: Scope) -> RequestId | None:
-    """The id that AWS's clients send with a request and each of its retries, so that it takes effect once. They count
-    their attempts and do not say how old the first is: it counts as old as one can be."""
+    """Return the id that AWS clients send with a request and its retries, which makes the request idempotent.
+
+    Clients send the attempt number but not the age of the first attempt, so a retry gets the maximum age.
+    """
     retried = re.search(r"attempt=(\d{1,9})", _header(scope, b"amz-sdk-request"))
     age_ms = RETRY_AGE_MS_MAX if retried is not None and int(retried[1]) > 1 else 0
     try:

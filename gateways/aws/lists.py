@@ -1,4 +1,4 @@
-"""Operations on many secrets: lists with filters, and the values of several at once."""
+"""Operations on several secrets: filtered lists and batch reads."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from holdfast.gateways.common.validation import encode_page_token
 from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Unavailable
 
 SORTED_MAX = 1000
-"""As many secrets at most are put in order. More come in that of the store."""
+"""The maximum number of secrets that are sorted. Longer lists are in storage order."""
 
 BATCH_MAX = 20
 
@@ -27,7 +27,7 @@ _PAGES_MAX = 10
 
 
 class Filter(Form, frozen=True, kw_only=True):
-    """What secrets have to be like."""
+    """A filter of ListSecrets or BatchGetSecretValue."""
 
     key: Literal["description", "name", "tag-key", "tag-value", "primary-region", "owning-service", "all"]
     values: Annotated[
@@ -63,7 +63,10 @@ async def list_secrets(account: Account) -> dict[str, Any]:
     if known is not None:
         page, more = _in_order(known, asked.sort_by, after, limit, newest_first=asked.sort_order == "desc")
     elif after and not after.startswith(_AS_STORED):
-        raise refused("InvalidNextTokenException", f"there are over {SORTED_MAX} secrets by now: begin the list again")
+        raise refused(
+            "InvalidNextTokenException",
+            f"the number of secrets now exceeds {SORTED_MAX}: restart the list from its first page",
+        )
     else:
         page, last = await _page(account, asked.filters, after.removeprefix(_AS_STORED), limit, deleted=deleted)
         more = last and _AS_STORED + last
@@ -78,7 +81,7 @@ async def batch_get(account: Account) -> dict[str, Any]:
     """BatchGetSecretValue."""
     asked = account.members(_Batch)
     if bool(asked.filters) == (asked.secret_id_list is not None):
-        raise refused(INVALID_PARAMETER, "SecretIdList or Filters has to be sent, and not both")
+        raise refused(INVALID_PARAMETER, "send either SecretIdList or Filters, not both")
     more = ""
     if asked.secret_id_list is None:
         page, more = await _page(account, asked.filters, page_after(asked.next_token), asked.max_results, deleted=False)
@@ -97,11 +100,11 @@ async def batch_get(account: Account) -> dict[str, Any]:
 
 
 _AS_STORED = "+/"
-"""What a token begins with that goes on in the order of the store."""
+"""The prefix of a page token that continues in storage order."""
 
 
 async def _gathered(account: Account, filters: Filters, *, deleted: bool | None) -> list[dict[str, Any]] | None:
-    """The secrets that fit; None where there are too many to be put in order."""
+    """Return all matching secrets; None if there are too many to sort."""
     found: list[dict[str, Any]] = []
     after = ""
     for _ in range(SORTED_MAX // _ASKED_FOR):
@@ -115,7 +118,7 @@ async def _gathered(account: Account, filters: Filters, *, deleted: bool | None)
 async def _page(
     account: Account, filters: Filters, after: str, limit: int, *, deleted: bool | None
 ) -> tuple[list[dict[str, Any]], str]:
-    """A page as the store has it, and where the next one goes on. One may be empty, as AWS's."""
+    """Return a page in storage order and the next page's cursor. As in AWS, a page may be empty."""
     found: list[dict[str, Any]] = []
     for _ in range(_PAGES_MAX):
         page, after = await _asked_for(account, after, limit, deleted=deleted)
@@ -168,7 +171,7 @@ def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]
 
 
 def _is_like(wanted: Filter, texts: list[str]) -> bool:
-    """One of the values fits, and none that begins with "!" does."""
+    """Return whether one of the filter's values matches, and none of its negated values ("!...") does."""
     refused_values = [value[1:] for value in wanted.values if value.startswith("!")]
     values = [value for value in wanted.values if not value.startswith("!")]
 

@@ -1,7 +1,7 @@
-"""How AWS names secrets, and where they are: the section `aws` of node.yaml. Pure.
+"""Secret names, ARNs, and the `aws` section of node.yaml. Pure.
 
-A name is a path below the mount. AWS takes names whose parts between slashes are empty, "." or "..", which no path has,
-so these begin with "%", which no name of AWS's has.
+A name is a path in the mount. AWS allows the segments "", "." and "..", which paths do not, so they are escaped with a
+leading "%", which AWS names cannot contain.
 """
 
 from __future__ import annotations
@@ -20,8 +20,10 @@ _ODD = frozenset(("", ".", ".."))
 
 
 class AwsPlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """secrets: the mount that has them. keys: the transit mount whose keys `KmsKeyId` names. region, account: what ARNs
-    say."""
+    """The `aws` section of node.yaml.
+
+    secrets: the KV mount. keys: the transit mount that `KmsKeyId` refers to. region, account: used in ARNs.
+    """
 
     secrets: str = "secret"
     keys: str = "transit"
@@ -30,29 +32,29 @@ class AwsPlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
     def __post_init__(self) -> None:
         if not _REGION.fullmatch(self.region):
-            raise ValueError('region must be of the form of AWS\'s, such as "eu-central-1"')
+            raise ValueError('region must look like an AWS region, such as "eu-central-1"')
         if not _ACCOUNT.fullmatch(self.account):
             raise ValueError("account must be 12 digits in quotes")
 
     def arn(self, name: str, secret_id: str) -> str:
-        """A secret's ARN. One that is made anew under its name has another."""
+        """Return a secret's ARN. A secret that is recreated with the same name gets a different ARN."""
         return f"{self._arns}{name}-{suffix_of(secret_id)}"
 
     def key_of(self, kms_key_id: str) -> str:
-        """The transit key, with its mount, that an id, an alias or an ARN names; "" for AWS's own."""
+        """Return the transit key, with its mount, for a KMS key id, alias or ARN; "" for an AWS managed key."""
         name = kms_key_id.rpartition("/")[2]
         return "" if not name or "alias/aws/" in kms_key_id else f"{self.keys}/{name}"
 
     def key_arn(self, key: str) -> str:
-        """How clients know a transit key."""
+        """Return the KMS ARN of a transit key."""
         return f"arn:aws:kms:{self.region}:{self.account}:key/{key.rpartition('/')[2]}"
 
     def name_in(self, arn: str) -> str:
-        """What follows in an ARN of this region and account: the name, and as a rule a suffix."""
+        """Return the last part of an ARN of this region and account: the name, usually with a suffix."""
         if not arn.startswith(self._arns):
             raise refused(
                 "ResourceNotFoundException",
-                f"the ARN is of another service, region or account: here they begin {self._arns}",
+                f"the ARN belongs to another service, region or account: this cluster's ARNs begin with {self._arns}",
             )
         return arn.removeprefix(self._arns)
 
@@ -62,24 +64,24 @@ class AwsPlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 def without_suffix(name: str) -> tuple[str, str]:
-    """The parts of what an ARN ends with: the name, and the suffix if there may be one."""
+    """Split the last part of an ARN into the name and its possible suffix."""
     base, dash, suffix = name[: -SUFFIX_CHARS - 1], name[-SUFFIX_CHARS - 1 : -SUFFIX_CHARS], name[-SUFFIX_CHARS:]
     return (base, suffix) if base and dash == "-" and suffix.isalnum() else (name, "")
 
 
 def check_name(name: str) -> str:
-    """A new secret's name. Refuses one that AWS does not take."""
+    """Validate the name of a new secret, and return it."""
     if not _NAME.fullmatch(name):
-        raise refused(INVALID_PARAMETER, "Name has 1 to 512 letters, digits and characters of /_+=.@-")
+        raise refused(INVALID_PARAMETER, "Name must have 1 to 512 letters, digits and characters from /_+=.@-")
     return name
 
 
 def path_of(name: str) -> str:
-    """The path of a name."""
+    """Convert a secret name to a path."""
     return "/".join(f"%{part}" if part in _ODD else part for part in name.split("/"))
 
 
 def name_of(path: str) -> str:
-    """The name of a path."""
+    """Convert a path to a secret name."""
     parts = path.split("/")
     return "/".join(part[1:] if part.startswith("%") and part[1:] in _ODD else part for part in parts)

@@ -23,7 +23,7 @@ class _Rules(Form, frozen=True, kw_only=True):
 
 
 async def get_random(account: Account) -> dict[str, Any]:
-    """Make one. Nothing is stored."""
+    """Generate a password without storing it."""
     rules = msgspec.structs.asdict(account.members(_Rules))
     rules["length"] = rules.pop("password_length")
     found = await account.ask(Operation.UPDATE, "random-password", rules)

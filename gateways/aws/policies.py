@@ -1,4 +1,4 @@
-"""Resource policies: attached, read, taken away and looked at."""
+"""The operations on resource policies."""
 
 from __future__ import annotations
 
@@ -72,6 +72,6 @@ async def validate(account: Account) -> dict[str, Any]:
 
 async def _place(account: Account, asked: _Named) -> tuple[str, dict[str, Any]]:
     if asked.policy_name != DEFAULT:
-        raise refused(INVALID_PARAMETER, "a secret has one resource policy, whose PolicyName is default")
+        raise refused(INVALID_PARAMETER, "a secret has only one resource policy, whose PolicyName is default")
     path, found = await account.found(asked.secret_id, account.described)
     return path, {**account.shown(path, found), "PolicyName": DEFAULT}

@@ -1,4 +1,4 @@
-"""Refusals with the codes and statuses of AWS Secrets Manager, by which its clients tell them apart. Pure."""
+"""Translates errors to the codes and statuses of AWS Secrets Manager. Pure."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _CODES: Mapping[type[HoldfastError], tuple[int, str]] = {
 
 
 def refused(code: str, message: str) -> HoldfastError:
-    """A refusal that AWS has a code for and Holdfast no class."""
+    """Return an error with an AWS code that has no class in Holdfast."""
     return InvalidArgument(message, details={_CODE: code})
 
 
@@ -50,7 +50,7 @@ _BY_KIND = {
     "malformed_policy": "MalformedPolicyDocumentException",
     "public_policy": "PublicPolicyException",
 }
-"""Refusals of the KV engine whose class AWS has another code for."""
+"""The KV errors whose AWS code differs from that of their class."""
 
 
 DELETED = "secret_deleted"
@@ -59,25 +59,25 @@ SCHEDULED = (
     "You can't create this secret because a secret with this name is already scheduled for deletion. Restore that one,"
     " or delete it without recovery."
 )
-"""Terraform's provider and scripts know a deleted secret by these words of AWS's, up to the first full stop."""
+"""Terraform's provider and scripts recognize a deleted secret by the first sentence of these AWS messages."""
 
 
 def code_of(error: HoldfastError) -> str:
-    """What AWS calls it."""
+    """Return the AWS code of an error."""
     return error.details.get(_CODE) or _BY_KIND.get(error.details.get("kind", "")) or _known(error)[1]
 
 
 def message_of(error: HoldfastError) -> str:
-    """What clients are told."""
+    """Return the message of an error for AWS clients."""
     return MARKED if error.details.get("kind") == DELETED else error.message
 
 
 def refusal(error: HoldfastError) -> Answer:
-    """The answer to a request that was refused."""
+    """Return the response for an error."""
     status = 400 if _CODE in error.details else _known(error)[0]
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
     code = code_of(error)
-    # Clients read one spelling or the other.
+    # Some clients read "message" and others "Message".
     message = message_of(error)
     body = {"__type": code, "message": message, "Message": message}
     return Answer(body, status, ((b"x-amzn-errortype", code.encode()), *retry))

@@ -1,4 +1,4 @@
-"""Replicas in other regions: the clusters that receive all data of this one, by the names that it has for them."""
+"""Replica regions. A region is a secondary cluster, identified by its name in sys/replication."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Region = Annotated[str, msgspec.Meta(min_length=1, max_length=128, pattern=_REGI
 
 
 class Replica(Form, frozen=True, kw_only=True):
-    """A region that a secret is to be in, too."""
+    """A region to replicate a secret to."""
 
     region: Region
 
@@ -55,24 +55,27 @@ async def remove(account: Account) -> dict[str, Any]:
 
 
 async def stop(account: Account) -> dict[str, Any]:
-    """StopReplicationToReplica, which is asked in the region of the replica. That is one secret of many in
-    a cluster that follows another: that is promoted as a whole, and the secret then stands alone."""
+    """StopReplicationToReplica, which is sent to the replica's region. A secondary cluster is promoted as a whole, and
+    only then can a secret be detached.
+    """
     path, found = await account.found(account.members(ById).secret_id, account.described)
     here = account.places.region
     if any(one.get("mode") == "secondary" for one in await _standings(account)):
-        raise refused(INVALID_REQUEST, "the cluster of this region follows another one: promote the cluster first")
+        raise refused(INVALID_REQUEST, "the cluster of this region is a secondary: promote the cluster first")
     if here not in found["replicas"]:
-        raise refused(INVALID_REQUEST, "the secret is no replica in this region: ask in the region of the replica")
+        raise refused(
+            INVALID_REQUEST, "the secret is not a replica in this region: send the request to the replica's region"
+        )
     given = {"replicas": [one for one in found["replicas"] if one != here], "exists": True, "details": True}
     changed = await account.ask(Operation.UPDATE, f"metadata/{path}", given)
     return {"ARN": account.shown(path, changed)["ARN"]}
 
 
 def regions_of(account: Account, replicas: tuple[Replica, ...]) -> list[str]:
-    """The names of the regions. Refuses this one."""
+    """Return the names of the regions. Raises InvalidArgument if they include this region."""
     names = [one.region for one in replicas]
     if account.places.region in names:
-        raise refused("InvalidParameterException", "a secret is not replicated to the region that it is in")
+        raise refused("InvalidParameterException", "a secret cannot be replicated to its own region")
     return names
 
 
@@ -84,8 +87,8 @@ async def _changed(account: Account, path: str, regions: list[str]) -> dict[str,
 
 
 async def statuses(account: Account, secret: dict[str, Any]) -> list[dict[str, Any]]:
-    """How far each region is, with this secret."""
-    regions = [one for one in secret["replicas"] if one != account.places.region]  # where this was a replica before
+    """Return the secret's replication status in each region."""
+    regions = [one for one in secret["replicas"] if one != account.places.region]  # this region may have been a replica
     if not regions:
         return []
     known = {one["node_id"]: one for kind in await _standings(account) for one in kind.get("secondaries", ())}
@@ -94,22 +97,25 @@ async def statuses(account: Account, secret: dict[str, Any]) -> list[dict[str, A
 
 
 async def _standings(account: Account) -> list[dict[str, Any]]:
-    """What this cluster is to others: for disaster recovery, and for serving copies elsewhere."""
+    """Return this cluster's DR and performance replication status."""
     status = await account.ask_cluster(STATUS_PATH)
     return [status["dr"], status["performance"]]
 
 
 def _status(secret: dict[str, Any], secondary: dict[str, Any] | None, *, left_out: bool) -> dict[str, str]:
     if secondary is None:
-        return {"Status": "Failed", "StatusMessage": "No cluster of this name receives the data of this one"}
+        return {"Status": "Failed", "StatusMessage": "No secondary cluster has this region's name"}
     if left_out:
-        return {"Status": "Failed", "StatusMessage": "The cluster of this region is not sent the mount: see its filter"}
+        return {
+            "Status": "Failed",
+            "StatusMessage": "The mount is not replicated to the cluster of this region: check its path filter",
+        }
     if secondary["connection_status"] != "connected":
-        return {"Status": "Failed", "StatusMessage": "The cluster of this region does not answer"}
+        return {"Status": "Failed", "StatusMessage": "The cluster of this region does not respond"}
     changed = datetime.fromisoformat(secret["changed_time"])
     behind_ms = secondary["lag_ms"]
-    if behind_ms is None:  # its first copy has not ended
+    if behind_ms is None:  # the initial sync is not complete
         return {"Status": "InProgress"}
-    # The report may be a second old: what was written since is not in it.
+    # The report may be a second old, and does not cover later writes.
     has_it = changed < datetime.fromisoformat(secondary["last_heartbeat"]) - timedelta(milliseconds=behind_ms)
     return {"Status": "InSync" if has_it or secondary["lag_entries"] == 0 else "InProgress"}

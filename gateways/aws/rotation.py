@@ -34,7 +34,7 @@ async def rotate(account: Account) -> dict[str, Any]:
     path, found = await account.found(asked.secret_id, account.described)
     rules, shown = asked.rotation_rules, account.shown(path, found)
     if rules.automatically_after_days and rules.schedule_expression:
-        raise refused(INVALID_PARAMETER, "AutomaticallyAfterDays and ScheduleExpression are sent both")
+        raise refused(INVALID_PARAMETER, "send either AutomaticallyAfterDays or ScheduleExpression, not both")
     given = {
         "rotator": asked.rotation_lambda_arn or None,
         "after_days": rules.automatically_after_days,
@@ -56,7 +56,7 @@ async def cancel(account: Account) -> dict[str, Any]:
 
 
 def rotation_of(rotation: dict[str, Any] | None) -> dict[str, Any]:
-    """How DescribeSecret and ListSecrets show the rotation of a secret that was ever set up for it."""
+    """Return the rotation fields of DescribeSecret and ListSecrets; empty if rotation was never configured."""
     if rotation is None:
         return {}
     hours = rotation["window_hours"]

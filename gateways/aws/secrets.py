@@ -34,7 +34,7 @@ from holdfast.gateways.common.validation import decode_page_token, encode_page_t
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 VERSIONS_KEPT = 100
-"""How many versions a secret keeps that is made here."""
+"""The `max_versions` of a secret that is created through this API."""
 
 DAY_S = 86_400
 
@@ -122,7 +122,7 @@ async def get_value(account: Account) -> dict[str, Any]:
 
 
 async def value_of(account: Account, secret_id: str, **version: str | None) -> dict[str, Any]:
-    """A version's value and what it is of."""
+    """Return a version's value, with the fields that identify it."""
 
     async def read(path: str) -> dict[str, Any]:
         return await account.ask(Operation.READ, f"data/{path}", {"details": True, ACCESSED: True, **version})
@@ -142,7 +142,7 @@ async def put_value(account: Account) -> dict[str, Any]:
     """PutSecretValue."""
     asked = account.members(_Put)
     if not asked.given:
-        raise refused(INVALID_REQUEST, "SecretString or SecretBinary has to be sent")
+        raise refused(INVALID_REQUEST, "SecretString or SecretBinary is required")
     path = await account.path(asked.secret_id)
     return await _write(account, path, asked, stages=asked.version_stages, options={"exists": True})
 
@@ -195,7 +195,7 @@ async def describe(account: Account) -> dict[str, Any]:
 
 
 def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]:
-    """What DescribeSecret and ListSecrets both show."""
+    """Return the fields that DescribeSecret and ListSecrets share."""
     return {**account.shown(path, secret), **rotation_of(secret["rotation"])} | without_none(
         Description=secret["description"] or None,
         KmsKeyId=account.places.key_arn(secret["key"]) if secret["key"] else None,
@@ -208,7 +208,7 @@ def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]
 
 
 def stages_by_version(secret: dict[str, Any]) -> dict[str, list[str]]:
-    """The labels of each version that has any."""
+    """Return the stage labels of each version that has any."""
     found: dict[str, list[str]] = {}
     for label, version_id in sorted(secret["stages"].items()):
         found.setdefault(version_id, []).append(label)
@@ -220,9 +220,9 @@ async def delete(account: Account) -> dict[str, Any]:
     asked = account.members(_Delete)
     days, force = asked.recovery_window_in_days, asked.force_delete_without_recovery
     if force and days is not None:
-        raise refused(INVALID_PARAMETER, "RecoveryWindowInDays and ForceDeleteWithoutRecovery are sent both")
+        raise refused(INVALID_PARAMETER, "send either RecoveryWindowInDays or ForceDeleteWithoutRecovery, not both")
     if days is not None and not 7 <= days <= 30:
-        raise refused(INVALID_PARAMETER, "RecoveryWindowInDays is 7 to 30")
+        raise refused(INVALID_PARAMETER, "RecoveryWindowInDays must be 7 to 30")
     if force:
         return await _purge(account, asked.secret_id)
     path, found = await account.found(asked.secret_id, account.described)
@@ -237,7 +237,7 @@ def _check_unreplicated(secret: dict[str, Any]) -> None:
 
 
 async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
-    """Delete a secret for good. One that is gone already is no fault."""
+    """Permanently delete a secret. A missing secret is not an error."""
     try:
         path, found = await account.found(secret_id, account.described)
         _check_unreplicated(found)
@@ -273,7 +273,7 @@ async def list_versions(account: Account) -> dict[str, Any]:
     path, found = await account.found(asked.secret_id, account.described)
     after = page_after(asked.next_token) or "0"
     if not (after.isascii() and after.isdecimal()):
-        raise refused("InvalidNextTokenException", "NextToken is not that of the page before")
+        raise refused("InvalidNextTokenException", "NextToken is invalid: send the NextToken of the previous page")
     versions = [
         one
         for one in found["versions"]
@@ -293,11 +293,13 @@ async def list_versions(account: Account) -> dict[str, Any]:
 
 
 def page_after(token: str | None) -> str:
-    """Where a page begins. Refuses a token that no answer gave."""
+    """Return the cursor in a NextToken. Raises InvalidNextTokenException for an invalid token."""
     try:
         return decode_page_token(token or "")
     except InvalidArgument:
-        raise refused("InvalidNextTokenException", "NextToken is not that of the page before") from None
+        raise refused(
+            "InvalidNextTokenException", "NextToken is invalid: send the NextToken of the previous page"
+        ) from None
 
 
 async def tag(account: Account) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Signature 4 of AWS: what a request says of who signed it, and whether they did. Pure."""
+"""Parses and verifies AWS Signature Version 4. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ALGORITHM = "AWS4-HMAC-SHA256"
 SERVICE = "secretsmanager"
 
 SKEW = timedelta(minutes=5)
-"""How far the time of a signature may be from the node's."""
+"""The maximum difference between a signature's time and the node's clock."""
 
 _FORM = re.compile(
     r"AWS4-HMAC-SHA256\s+Credential=(?P<key>[^/,\s]{1,600})/(?P<day>[0-9]{8})/(?P<region>[^/,\s]{1,128})/"
@@ -30,7 +30,7 @@ Headers = Sequence[tuple[bytes, bytes]]
 
 
 class Signed(msgspec.Struct, frozen=True, kw_only=True):
-    """A signature and what it was made over, but for the secret. token: sent along with temporary credentials."""
+    """A signature and its string to sign. token: the session token of temporary credentials."""
 
     key_id: str
     token: str
@@ -42,11 +42,11 @@ class Signed(msgspec.Struct, frozen=True, kw_only=True):
         return "<Signed>"
 
     def made_with(self, secret: str) -> bool:
-        """Whether this secret made the signature. Takes as long whatever it is."""
+        """Return, in constant time, whether this secret key produced the signature."""
         return hmac.compare_digest(self.signature_by(secret), self.signature)
 
     def signature_by(self, secret: str) -> str:
-        """What the signature has to be."""
+        """Compute the signature for a secret key."""
         key = f"AWS4{secret}".encode()
         for part in (*self.scope, "aws4_request"):
             key = hmac.digest(key, part.encode(), "sha256")
@@ -54,24 +54,24 @@ class Signed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def signed(method: str, path: bytes, query: bytes, headers: Headers, body: bytes, now: datetime) -> Signed:
-    """What a request says. Refuses one that is not signed, or was at another time."""
+    """Parse a request's signature. Raises InvalidArgument if it is missing or malformed, or its time is wrong."""
     authorization = _one(headers, b"authorization")
     if not authorization:
-        raise refused("MissingAuthenticationTokenException", "the request is not signed: set up an access key")
+        raise refused("MissingAuthenticationTokenException", "the request is not signed: configure an access key")
     found = _FORM.fullmatch(authorization)
     if found is None:
-        raise refused("IncompleteSignatureException", f"the header Authorization is not of the form of {ALGORITHM}")
+        raise refused("IncompleteSignatureException", f"the Authorization header is not in the format of {ALGORITHM}")
     if found["service"] != SERVICE:
-        raise refused("InvalidSignatureException", f"the request is signed for another service than {SERVICE}")
+        raise refused("InvalidSignatureException", f"the request is signed for a service other than {SERVICE}")
     names = found["headers"].split(";")
     unsigned = {name.decode("latin-1") for name, _ in headers if name == b"host" or name.startswith(b"x-amz-")}
     if not unsigned <= set(names) or "host" not in names:
-        raise refused("InvalidSignatureException", "Host and all headers that begin with X-Amz- have to be signed")
+        raise refused("InvalidSignatureException", "Host and all headers that begin with X-Amz- must be signed")
     if len(set(names)) < len(names):
         raise refused("IncompleteSignatureException", "SignedHeaders names a header twice")
     moment = _one(headers, b"x-amz-date")
     _check_time(moment, found["day"], now)
-    by_name: dict[str, list[tuple[bytes, bytes]]] = {}  # strangers may send a thousand of each
+    by_name: dict[str, list[tuple[bytes, bytes]]] = {}  # avoids quadratic time with a thousand headers
     for name, value in headers:
         by_name.setdefault(name.decode("latin-1"), []).append((name, value))
     canonical = "\n".join(
@@ -100,18 +100,19 @@ def _check_time(moment: str, day: str, now: datetime) -> None:
     try:
         made = datetime.strptime(moment, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError:
-        raise refused("IncompleteSignatureException", "the header X-Amz-Date is no time of ISO 8601") from None
+        raise refused("IncompleteSignatureException", "the X-Amz-Date header is not a valid ISO 8601 time") from None
     if abs(now - made) > SKEW:
-        # Clients look for the first words, set their clock by the header Date, and try again.
+        # Clients match the first words, correct their clock from the Date header, and retry.
         early = "Signature not yet current" if made > now else "Signature expired"
         raise refused(
-            "InvalidSignatureException", f"{early}: {moment} is over 5 min from the node's {now:%Y%m%dT%H%M%SZ}"
+            "InvalidSignatureException",
+            f"{early}: {moment} differs by more than 5 minutes from the node's time, {now:%Y%m%dT%H%M%SZ}",
         )
     if not moment.startswith(day):
-        raise refused("InvalidSignatureException", "the days of Credential and X-Amz-Date differ")
+        raise refused("InvalidSignatureException", "the dates in Credential and X-Amz-Date differ")
 
 
 def _one(headers: Headers, name: bytes) -> str:
-    """A header's values as they are signed."""
+    """Return a header's canonical value for signing."""
     values = (value.decode("latin-1").strip() for key, value in headers if key == name)
     return ",".join(_SPACES.sub(" ", value) for value in values)

@@ -1,1 +1,1 @@
-"""Azure Key Vault's HTTP API, so that its clients need another address and nothing else."""
+"""Azure Key Vault's HTTP API. Its clients need only a different address."""

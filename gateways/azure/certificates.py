@@ -1,4 +1,4 @@
-"""`/certificates` and `/deletedcertificates`: those that the PKI engine keeps with their keys."""
+"""`/certificates` and `/deletedcertificates`: the PKI engine's managed certificates."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LATEST = "latest"
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
-    """Times are the certificate's own."""
+    """The writable attributes. The times come from the certificate itself."""
 
     enabled: bool | None = None
 
@@ -33,7 +33,7 @@ class ChangedCertificate(msgspec.Struct, frozen=True, kw_only=True):
     tags: dict[str, str] | None = None
 
     def said(self) -> dict[str, Any]:
-        """What is said of a version."""
+        """Return the version's attributes as engine parameters."""
         return {"enabled": self.attributes.enabled if self.attributes else None, "tags": self.tags}
 
 
@@ -48,13 +48,13 @@ class BroughtCertificate(ChangedCertificate, frozen=True, kw_only=True):
 
 
 class MergedCertificate(ChangedCertificate, frozen=True, kw_only=True):
-    """The body of a merge. x5c: DER in base64, the certificate's own first."""
+    """The body of a merge. x5c: DER certificates in base64, leaf first."""
 
     x5c: tuple[str, ...]
 
 
 class Cancellation(msgspec.Struct, frozen=True):
-    """The body of an update of what is pending."""
+    """The body of an update of a pending operation."""
 
     cancellation_requested: bool
 
@@ -66,7 +66,7 @@ class Backup(msgspec.Struct, frozen=True):
 
 
 async def serve(vault: Vault) -> Answer:
-    """Answer a request below `/certificates`."""
+    """Serve a request under `/certificates`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = f"{vault.places.certificates}/managed"
     match method, rest:
@@ -84,7 +84,7 @@ async def serve(vault: Vault) -> Answer:
             await _check_free(vault, name)
             given = {**policies.to_engine(new.policy), **new.said()}
             found = await vault.ask(Operation.UPDATE, f"{mount}/certificates/{name}", given)
-            # Clients wait for what is under way, and look for no result of what is not: also when it is done already.
+            # Clients fetch the result only after polling, so report "inProgress" even if the operation is complete.
             return _operation(vault, name, {**found, "status": "inProgress"}, status=202)
         case "POST", [name, "import"]:
             return await _import(vault, name)
@@ -111,7 +111,7 @@ async def serve(vault: Vault) -> Answer:
 
 
 async def serve_deleted(vault: Vault) -> Answer:
-    """Answer a request below `/deletedcertificates`."""
+    """Serve a request under `/deletedcertificates`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = f"{vault.places.certificates}/managed"
     match method, rest:
@@ -129,7 +129,7 @@ async def serve_deleted(vault: Vault) -> Answer:
 
 
 async def as_secret(vault: Vault, name: str, version: str) -> Answer:
-    """A certificate with its key, which Azure has among the secrets."""
+    """Return a certificate with its private key, which Azure exposes as a secret."""
     path = f"{vault.places.certificates}/managed/private/{name}/{version or LATEST}"
     found = await vault.ask(Operation.READ, path, {"without_key": True})
     return Answer(
@@ -147,18 +147,20 @@ async def as_secret(vault: Vault, name: str, version: str) -> Answer:
 
 
 async def _check_free(vault: Vault, name: str) -> None:
-    """Raise AlreadyExists where a new certificate would take the name of a key or a secret that it has not made."""
+    """Raise AlreadyExists if a new certificate would take the name of an unrelated key or secret."""
     places = vault.places
     for kind, path in (("key", f"{places.keys}/versions/{name}/{LATEST}"), ("secret", f"{places.secrets}/data/{name}")):
         if not await _is_there(vault, path):
             continue
         if await _is_there(vault, f"{places.certificates}/managed/certificates/{name}/{LATEST}"):
             return
-        raise AlreadyExists(f"there is a {kind} of this name, and a certificate has one of its own: use another name")
+        raise AlreadyExists(
+            f"a {kind} with this name exists, and a certificate needs the name for its own {kind}: use another name"
+        )
 
 
 async def _is_there(vault: Vault, path: str) -> bool:
-    """Whether something is, as far as the token may know."""
+    """Return whether a path exists and the token can read it."""
     try:
         await vault.ask(Operation.READ, path)
     except (NotFound, PermissionDenied, FailedPrecondition):
@@ -196,7 +198,7 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> Answer:
     if method not in operations:
         raise nowhere()
     if method == "PATCH" and not vault.asked.members(Cancellation).cancellation_requested:
-        raise InvalidArgument("what was given up stays so: ask for another version", field="cancellation_requested")
+        raise InvalidArgument("a cancellation cannot be undone: create another version", field="cancellation_requested")
     return _operation(vault, name, await vault.ask(operations[method], f"{mount}/pending/{name}"))
 
 
@@ -233,7 +235,7 @@ def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 
 
 
 def _one(vault: Vault, found: dict[str, Any]) -> Answer:
-    """A certificate bundle."""
+    """Return a certificate bundle."""
     name, version = found["name"], found["id"]
     return Answer(
         200,
@@ -264,7 +266,7 @@ def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, An
 
 
 def attributes_of(found: dict[str, Any]) -> dict[str, Any]:
-    """Those of a version, which its key and its secret have, too."""
+    """Return the attributes of a version, which its key and its secret share."""
     return {
         "enabled": found["enabled"],
         "nbf": to_unix(found["not_before"]),
@@ -277,5 +279,5 @@ def attributes_of(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _body(pem: str) -> str:
-    """The base64 in a PEM text, in one line."""
+    """Return the base64 of a PEM block as one line."""
     return "".join(pem.strip().splitlines()[1:-1])

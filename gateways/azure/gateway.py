@@ -1,6 +1,6 @@
-"""Azure Key Vault's API over ASGI: reads a request, lets it through the interceptor, has core serve what it comes to.
+"""Azure Key Vault's API over ASGI: parses a request, passes it through the interceptor, and dispatches it by path.
 
-`keys.py`, `secrets.py` and `certificates.py` know the paths, `login.py` those by which clients get a token.
+`keys.py`, `secrets.py` and `certificates.py` translate the paths; `login.py` serves the token endpoints.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _JSON = (b"content-type", b"application/json; charset=utf-8")
 
 
 class AzureGateway:
-    """An ASGI application for the paths of `requests.is_azures`. handle: core's."""
+    """The ASGI application for Azure Key Vault's paths. handle: `Core.handle`."""
 
     def __init__(self, interceptor: Interceptor, handle: Handle, places: AzurePlaces) -> None:
         self._interceptor = interceptor
@@ -46,7 +46,7 @@ class AzureGateway:
         self._places = places
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
+        """Serve one request."""
         kind = ""
         try:
             path = path_of(scope["raw_path"])
@@ -76,8 +76,8 @@ class AzureGateway:
         )
         if login.is_login(path):
             return await self._interceptor.serve(_ENTRIES["login"], _call_of, (scope, asked), self._login, asked)
-        if not asked.token:  # as clients begin, to learn where they get one
-            raise Unauthenticated("no token came with the request: log in where the header WWW-Authenticate says")
+        if not asked.token:  # clients start without a token, to get the challenge
+            raise Unauthenticated("the request has no token: get one from the authority in the WWW-Authenticate header")
         check_version(asked.query)
         if path[0] not in _SERVED:
             raise nowhere()

@@ -1,5 +1,6 @@
-"""`/certificates/contacts` and `/certificates/issuers`. An issuer is one of the PKI engine's roles: that which its
-account is named after, or else itself."""
+"""`/certificates/contacts` and `/certificates/issuers`. An issuer maps to a PKI role: the role named by its account id,
+or else by its own name.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ _OPERATIONS = {"GET": Operation.READ, "PUT": Operation.UPDATE, "PATCH": Operatio
 
 
 class Contact(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody who cares for certificates."""
+    """A contact for certificates."""
 
     email: str | None = None
     name: str | None = None
@@ -24,25 +25,25 @@ class Contact(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Contacts(msgspec.Struct, frozen=True):
-    """The body of what names them."""
+    """The body that sets the contacts."""
 
     contacts: tuple[Contact, ...] = ()
 
 
 class Credentials(msgspec.Struct, frozen=True, kw_only=True):
-    """The account is a role; a password is not needed, and not kept."""
+    """An issuer's credentials. The account id names a role; a password is ignored."""
 
     account_id: str | None = None
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether it signs."""
+    """An issuer's attributes."""
 
     enabled: bool | None = None
 
 
 class Issuer(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of what makes or changes one."""
+    """The body that creates or updates an issuer."""
 
     provider: str | None = None
     credentials: Credentials | None = None
@@ -51,7 +52,7 @@ class Issuer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def serve_contacts(vault: Vault) -> Answer:
-    """Answer a request about contacts."""
+    """Serve a request for contacts."""
     method = vault.asked.method
     if method not in ("GET", "PUT", "DELETE"):
         raise nowhere()
@@ -65,7 +66,7 @@ async def serve_contacts(vault: Vault) -> Answer:
 
 
 async def serve_issuers(vault: Vault) -> Answer:
-    """Answer a request about issuers."""
+    """Serve a request for issuers."""
     method, (_, _, *rest) = vault.asked.method, vault.asked.path
     folder = f"{vault.places.certificates}/managed/issuers"
     if not rest and method == "GET":
@@ -101,7 +102,7 @@ def _shown(vault: Vault, found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _organization(text: str) -> dict[str, Any]:
-    """What Azure's clients have noted of it; a note by others stands as its id."""
+    """Parse the stored organization details. Text that is not a JSON object is returned as the id."""
     try:
         found = json.loads(text or "{}")
     except ValueError:

@@ -1,4 +1,4 @@
-"""Keys as JSON Web Keys (RFC 7517), and the names of types, curves and operations that Azure has. Pure."""
+"""JSON Web Keys (RFC 7517), and Azure's names of key types, curves and operations. Pure."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _CURVES: dict[str, Callable[[], ec.EllipticCurve]] = {
     "P-521": ec.SECP521R1,
 }
 _NUMBER_CHARS_MAX = 2732
-"""Of a number in base64url, which is computed with before the caller is known: 16,384 bits."""
+"""The maximum length of a number in base64url (16,384 bits), because it is used before the caller is authenticated."""
 
 HSM = "-HSM"
-"""What the names of types end with whose keys are in hardware."""
+"""The suffix of the key types that are stored in an HSM."""
 
 _OPERATIONS = {"wrapKey": "wrap", "unwrapKey": "unwrap"}
 _OURS = ("encrypt", "decrypt", "sign", "verify", "wrap", "unwrap")
@@ -34,7 +34,7 @@ _DEFAULT = {
 
 
 class Jwk(msgspec.Struct, frozen=True, kw_only=True):
-    """A key that a client brings."""
+    """A key that a client imports."""
 
     kty: str
     key_ops: tuple[str, ...] | None = None
@@ -57,7 +57,7 @@ class Jwk(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def type_of(kty: str, size: int | None, curve: str) -> str:
-    """The transit engine's name of a type, in hardware (`HSM`) or not. Raises InvalidArgument."""
+    """Return the transit key type for an Azure key type, with or without `HSM`. Raises InvalidArgument."""
     match kty.removesuffix(HSM):
         case "RSA" if size in (None, 2048, 3072, 4096):
             return f"rsa-{size or 2048}"
@@ -76,15 +76,17 @@ def type_of(kty: str, size: int | None, curve: str) -> str:
 
 
 def operations_of(given: Sequence[str] | None) -> list[str] | None:
-    """What a key may be used for, as transit names it."""
+    """Convert `key_ops` to transit's operation names."""
     found = None if given is None else [_OPERATIONS.get(name, name) for name in given]
     if found is not None and not set(found) <= set(_OURS):
-        raise InvalidArgument("key_ops may hold encrypt, decrypt, sign, verify, wrapKey and unwrapKey", field="key_ops")
+        raise InvalidArgument(
+            "key_ops may contain only encrypt, decrypt, sign, verify, wrapKey and unwrapKey", field="key_ops"
+        )
     return found
 
 
 def public(version: dict[str, Any]) -> dict[str, Any]:
-    """What everybody may know of a version that transit shows."""
+    """Return the public JWK of a transit key version."""
     pem = version["public_key"]
     found: dict[str, Any]
     if not pem:
@@ -113,9 +115,12 @@ def public(version: dict[str, Any]) -> dict[str, Any]:
 
 
 def private(key: Jwk) -> tuple[str, bytes]:
-    """The type of a private key and the form in which transit takes it, which checks it. Raises InvalidArgument."""
+    """Return the type of a private key and its encoding for transit, which validates it. Raises InvalidArgument."""
     if key.key_hsm:
-        raise Unimplemented("this key is wrapped for a module of Azure's: send its numbers, which go to the HSM here")
+        raise Unimplemented(
+            "a key that is wrapped for an Azure HSM cannot be imported: send the plain JWK, which Holdfast stores"
+            " in its HSM"
+        )
     if key.kty.removesuffix(HSM) == "oct":
         secret = to_bytes(key.k, "k")
         return type_of("oct", len(secret) * 8, ""), secret
@@ -132,7 +137,7 @@ def private(key: Jwk) -> tuple[str, bytes]:
             made = ec.EllipticCurvePrivateNumbers(_read(key.d, "d"), point).private_key()
     except (ValueError, KeyError):
         # Not chained: the cause may quote the key.
-        raise InvalidArgument("the numbers of this key do not belong together", field="key") from None
+        raise InvalidArgument("the key's parameters are inconsistent", field="key") from None
     return kind, made.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -140,9 +145,9 @@ def private(key: Jwk) -> tuple[str, bytes]:
 
 def _read(text: str, name: str) -> int:
     if len(text) > _NUMBER_CHARS_MAX:
-        raise InvalidArgument(f"the key's {name} is longer than that of any key that is taken", field=name)
+        raise InvalidArgument(f"the key's {name} is too long for any supported key", field=name)
     if not text:
-        raise InvalidArgument(f"the key has no {name}: only whole private keys are imported", field=name)
+        raise InvalidArgument(f"the key has no {name}: only complete private keys can be imported", field=name)
     return int.from_bytes(to_bytes(text, name), "big")
 
 

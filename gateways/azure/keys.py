@@ -28,7 +28,7 @@ _USES = {
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
-    """exportable: whether the key could leave, by a release policy."""
+    """A key's attributes. exportable: whether a release policy may export the key."""
 
     enabled: bool | None = None
     nbf: int | None = None
@@ -69,7 +69,7 @@ class ChangedKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Use(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of what uses a key. value: of `verify`, the signature."""
+    """The body of a cryptographic operation. value: for `verify`, the signature."""
 
     alg: str
     value: str
@@ -89,7 +89,7 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Expiry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """When versions expire after they were made."""
+    """The lifetime of new key versions."""
 
     expiry_time: str | None = None
 
@@ -108,7 +108,7 @@ class RandomBytes(msgspec.Struct, frozen=True):
 
 
 async def serve(vault: Vault) -> Answer:
-    """Answer a request below `/keys`."""
+    """Serve a request under `/keys`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.keys
     if method != "GET" and len(rest) in (1, 2) and rest != ["restore"]:
@@ -149,7 +149,7 @@ async def serve(vault: Vault) -> Answer:
 
 
 async def serve_deleted(vault: Vault) -> Answer:
-    """Answer a request below `/deletedkeys`."""
+    """Serve a request under `/deletedkeys`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.keys
     match method, rest:
@@ -167,10 +167,10 @@ async def serve_deleted(vault: Vault) -> Answer:
 
 
 async def draw(vault: Vault) -> Answer:
-    """Answer `/rng`."""
+    """Serve `/rng`."""
     count = vault.asked.members(RandomBytes).count
     if vault.asked.method != "POST" or not 1 <= count <= 128:
-        raise InvalidArgument("send a count of 1 to 128 by POST", field="count")
+        raise InvalidArgument("send a POST request with a count of 1 to 128", field="count")
     found = await vault.ask(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
     return Answer(200, {"value": from_base64(found["random_bytes"])})
 
@@ -231,18 +231,20 @@ async def _rotation(vault: Vault, name: str) -> Answer:
 
 
 def _rotated(policy: Rotation) -> dict[str, Any]:
-    """The settings of a key that a rotation policy stands for."""
+    """Convert a rotation policy to a transit key's configuration."""
     ttl = days_of((policy.attributes or Expiry()).expiry_time or "", "expiryTime")
     after = 0
     for action in policy.lifetime_actions:
         trigger = action.get("trigger") or {}
         if str((action.get("action") or {}).get("type")).lower() != "rotate":
-            raise Unimplemented("keys are rotated here and nobody is notified: leave the action Notify out")
+            raise Unimplemented("the action Notify is not supported: use only Rotate")
         after = days_of(trigger.get("timeAfterCreate") or "", "timeAfterCreate")
         if before := days_of(trigger.get("timeBeforeExpiry") or "", "timeBeforeExpiry"):
             after = ttl - before
         if after <= 0:
-            raise InvalidArgument("a key is rotated after it was made and before it expires", field="trigger")
+            raise InvalidArgument(
+                "a rotation must be scheduled after the key's creation and before its expiry", field="trigger"
+            )
     return {"auto_rotate_period": after * 86_400, "version_ttl": ttl * 86_400}
 
 
@@ -252,7 +254,7 @@ def _attributes(
     key_ops: tuple[str, ...] | None,
     release_policy: dict[str, Any] | None,
 ) -> dict[str, Any]:
-    """Members of the engine's request."""
+    """Convert a key's attributes to engine parameters."""
     given = attributes or Attributes()
     if given.exportable or release_policy:
         raise _not_released()
@@ -266,7 +268,7 @@ def _attributes(
 
 
 def _not_released() -> Unimplemented:
-    return Unimplemented("keys are not released to attested environments here: leave exportable and the policy out")
+    return Unimplemented("secure key release is not supported: omit exportable and the release policy")
 
 
 async def _list(vault: Vault, folder: str) -> Answer:
@@ -288,7 +290,7 @@ async def _versions(vault: Vault, name: str) -> Answer:
 
 
 def _one(vault: Vault, version: dict[str, Any]) -> Answer:
-    """A key bundle."""
+    """Return a key bundle."""
     kid = vault.url("keys", version["name"], version["id"])
     return Answer(200, {"key": {"kid": kid, **jwk.public(version)}, **_about(vault, version)})
 

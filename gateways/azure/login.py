@@ -1,5 +1,6 @@
-"""Where Azure's clients get their tokens: OAuth 2.0 client credentials, which become a login by AppRole, or by JWT for
-a client that shows an assertion. The access token is Holdfast's own."""
+"""The token endpoint for Azure clients. OAuth 2.0 client credentials become an AppRole login, or a JWT login if the
+client sends an assertion. The access token is a Holdfast token.
+"""
 
 from __future__ import annotations
 
@@ -22,25 +23,25 @@ _PATHS = (
     ("oauth2", "v2.0", "token"),
     ("discovery", "keys"),
 )
-"""Below the name of a tenant."""
+"""The paths under a tenant's name."""
 
 _FOREVER_S = 86_400
-"""What is said of a token that does not end."""
+"""The `expires_in` reported for a token that never expires."""
 
 
 def is_login(path: tuple[str, ...]) -> bool:
-    """Whether a path is one of these."""
+    """Return whether a path is a login or discovery endpoint."""
     return path[1:] in _PATHS
 
 
 async def serve(handle: Handle, places: AzurePlaces, asked: Asked, call: Call) -> Answer:
-    """Answer one request. The path begins with the client's tenant, which says nothing here."""
+    """Serve one request. The tenant at the start of the path is ignored."""
     if asked.path[-1] == "openid-configuration":
         return Answer(200, _configuration(asked.place.url, asked.path[0]))
     if asked.path[-1] == "keys":
-        return Answer(200, {"keys": []})  # tokens are looked up here, and signed by nobody
+        return Answer(200, {"keys": []})  # tokens are opaque, not signed
     if asked.method != "POST":
-        return Answer(405, {"error": "invalid_request", "error_description": "send it by POST"})
+        return Answer(405, {"error": "invalid_request", "error_description": "a token request must use POST"})
     try:
         path, data = _login(places, asked.body)
         response = await handle(request_of(call, Operation.UPDATE, path, data))
@@ -51,7 +52,7 @@ async def serve(handle: Handle, places: AzurePlaces, asked: Asked, call: Call) -
         return Answer(error.http_status, {"error": "temporarily_unavailable", "error_description": error.message})
     auth = response.auth or {}
     if not auth.get("client_token"):
-        problem = "this login takes a second factor, which it cannot be asked for here: log in another way"
+        problem = "this login requires MFA, which Azure's login flow does not support: log in another way"
         return Answer(401, {"error": "invalid_client", "error_description": problem})
     seconds = auth["lease_duration"] or _FOREVER_S
     return Answer(
@@ -66,7 +67,7 @@ async def serve(handle: Handle, places: AzurePlaces, asked: Asked, call: Call) -
 
 
 def _configuration(url: str, tenant: str) -> dict[str, Any]:
-    """OpenID Connect Discovery 1.0, as far as clients look."""
+    """Return the fields of OpenID Connect Discovery 1.0 that clients use."""
     return {
         "issuer": f"{url}/{tenant}",
         "authorization_endpoint": f"{url}/{tenant}/oauth2/authorize",
@@ -79,7 +80,7 @@ def _configuration(url: str, tenant: str) -> dict[str, Any]:
 
 
 def _login(places: AzurePlaces, body: bytes) -> tuple[str, dict[str, Any]]:
-    """The path and the members of the login. Raises InvalidArgument."""
+    """Return the path and the parameters of the login. Raises InvalidArgument."""
     if is_large(body):
         raise InvalidArgument("the form is larger than a login may be: send only the login's parameters", field="body")
     try:
@@ -88,7 +89,9 @@ def _login(places: AzurePlaces, body: bytes) -> tuple[str, dict[str, Any]]:
     except ValueError:
         raise InvalidArgument("the body must be a form in UTF-8", field="body") from None
     if form.get("grant_type") != "client_credentials":
-        raise InvalidArgument("grant_type must be client_credentials: people log in elsewhere", field="grant_type")
+        raise InvalidArgument(
+            "grant_type must be client_credentials: interactive logins are not supported here", field="grant_type"
+        )
     if form.get("client_assertion_type") == _ASSERTION:
         given = {"role": form.get("client_id", ""), "jwt": form.get("client_assertion", "")}
         return f"auth/{places.jwt}/login", given

@@ -1,5 +1,6 @@
-"""Certificates where Azure has them as well: their keys among the keys, and both together among the secrets. There they
-are read and used; they are changed as certificates alone."""
+"""The keys and secrets that back certificates. Azure lists a certificate's key among the keys, and both together among
+the secrets. There they can be read and used, but not changed.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +12,15 @@ from holdfast.gateways.azure.vault import PART, Answer, Vault, is_last
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 
 _PART = "certificates"
-"""Of a list: the pages that have certificates alone."""
+"""Marks the pages of a list that contain only certificates."""
 
 
 async def ask_for_key(
     vault: Vault, operation: Operation, path: str, data: dict[str, Any] | None = None
 ) -> dict[str, Any]:
-    """What the transit mount answers; where it has no such key, what the certificates' mount does. path: of the
-    former."""
+    """Send a request to the transit mount, or to the certificates mount if transit has no such key. path: in the
+    transit mount.
+    """
     try:
         return await vault.ask(operation, f"{vault.places.keys}/{path}", data)
     except (NotFound, PermissionDenied) as error:
@@ -30,8 +32,10 @@ async def ask_for_key(
 
 
 async def check_own(vault: Vault, kind: str, name: str, *, new: bool = False) -> None:
-    """Raise FailedPrecondition for a key or secret that is a certificate's. kind: "key" or "secret". new: whether one
-    is to be made, which takes no deleted certificate's name either: then it raises AlreadyExists."""
+    """Raise FailedPrecondition if a key or secret belongs to a certificate.
+
+    kind: "key" or "secret". new: whether it is being created; then a deleted certificate's name raises AlreadyExists.
+    """
     try:
         await vault.ask(Operation.READ, f"{vault.places.certificates}/managed/keys/{name}/latest")
     except (NotFound, PermissionDenied) as error:
@@ -39,13 +43,14 @@ async def check_own(vault: Vault, kind: str, name: str, *, new: bool = False) ->
             raise AlreadyExists("a deleted certificate has this name: recover it or purge it") from None
         return
     raise FailedPrecondition(
-        f"this {kind} belongs to the certificate of its name: change or delete that, or use another name",
+        f"this {kind} belongs to the certificate with the same name: change or delete the certificate, or use"
+        " another name",
         details={"kind": f"{kind}_managed"},
     )
 
 
 async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, Any]], last: str) -> Answer:
-    """A page of keys or secrets, with certificates after the last of them. last: see Vault.page."""
+    """Return a page of keys or secrets, followed by certificates after the last of them. last: as for `Vault.page`."""
     room = vault.asked.page_size() - len(items)
     if last:
         return vault.page(items, last)
@@ -62,7 +67,7 @@ async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, 
 
 
 async def versions_of_certificate(vault: Vault, kind: str, name: str) -> Answer:
-    """A page of a certificate's versions, as secrets."""
+    """Return a page of a certificate's versions, as secrets."""
     limit = vault.asked.page_size()
     path, given = f"{vault.places.certificates}/managed/certificates/{name}", {"after": vault.after() or None}
     found = await vault.ask(Operation.LIST, path, {**given, "limit": limit})
@@ -71,7 +76,7 @@ async def versions_of_certificate(vault: Vault, kind: str, name: str) -> Answer:
 
 
 def in_certificates(vault: Vault) -> bool:
-    """Whether the page that is asked for has certificates alone."""
+    """Return whether the requested page contains only certificates."""
     return vault.asked.query.get(PART) == _PART
 
 

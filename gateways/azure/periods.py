@@ -1,4 +1,4 @@
-"""Periods as ISO 8601 has them, in whole days. A month is 30 days here and a year 365. Pure."""
+"""ISO 8601 durations in whole days. A month counts as 30 days and a year as 365. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _DAYS = (365, 30, 7, 1)
 
 
 def days_of(text: str, field: str) -> int:
-    """The days of a period; 0 for an empty text. Raises InvalidArgument."""
+    """Parse a duration into days; 0 for the empty string. Raises InvalidArgument."""
     found = _PERIOD.fullmatch(text.upper()) if text else None
     if text and (found is None or not any(found.groups())):
         raise InvalidArgument(f"{field} must be a period such as P90D or P2Y", field=field)
@@ -19,5 +19,5 @@ def days_of(text: str, field: str) -> int:
 
 
 def period_of(seconds: int) -> str:
-    """The period of so many seconds."""
+    """Format seconds as a duration in days."""
     return f"P{max(round(seconds / 86_400), 1)}D"

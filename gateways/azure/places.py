@@ -1,4 +1,4 @@
-"""Where the things of a vault are, and which vault a request means: the section `azure` of node.yaml. Pure."""
+"""The `azure` section of node.yaml, and the mapping from host names to vaults. Pure."""
 
 from __future__ import annotations
 
@@ -12,8 +12,12 @@ _HOST = re.compile(r"(?P<name>[A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\])(?P<port>:[0-9]
 
 
 class AzurePlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """secrets, keys, certificates: the mounts that have them. approle, jwt: the auth methods that clients log in by.
-    domain: each name below it is a vault of its own, the namespace of that name; other names are the root's."""
+    """The `azure` section of node.yaml.
+
+    secrets, keys, certificates: the mounts. approle, jwt: the auth methods for logins.
+    domain: each host name under it is a separate vault, served by the namespace of that name. Other host names use the
+        root namespace.
+    """
 
     secrets: str = "secret"
     keys: str = "transit"
@@ -24,10 +28,10 @@ class AzurePlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class Place(msgspec.Struct, frozen=True):
-    """The vault that a request means.
+    """The vault that a request addresses.
 
-    url: as its clients know it.
-    resource: what tokens are for: the domain that the vault's name is in, since clients take no other.
+    url: the vault's URL, as its clients know it.
+    resource: the audience of tokens. It is the parent domain of the vault's host, because clients accept no other.
     """
 
     url: str
@@ -36,13 +40,13 @@ class Place(msgspec.Struct, frozen=True):
 
 
 def place_of(host: str, places: AzurePlaces) -> Place:
-    """The vault with this name, from the header Host. Raises InvalidArgument."""
+    """Return the vault for a Host header. Raises InvalidArgument."""
     found = _HOST.fullmatch(host)
     if found is None:
-        raise InvalidArgument("the header Host names no host", field="Host")
+        raise InvalidArgument("the Host header is not a valid host name", field="Host")
     name, port = found["name"], found["port"] or ""
     domain = places.domain.lower().strip(".")
-    lower = name.lower().removesuffix(".")  # a name may be written with the root's dot
+    lower = name.lower().removesuffix(".")  # a fully qualified name may end with a dot
     if domain and lower.endswith(f".{domain}"):
         labels = lower.removesuffix(f".{domain}").split(".")
         return Place(f"https://{host}", f"https://{domain}{port}", "/".join(reversed(labels)))

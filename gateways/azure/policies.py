@@ -1,4 +1,4 @@
-"""Policies of certificates, as Azure has them and as the PKI engine does. Pure."""
+"""Converts certificate policies between Azure's format and the PKI engine's. Pure."""
 
 from __future__ import annotations
 
@@ -49,20 +49,20 @@ class SecretProperties(msgspec.Struct, frozen=True, kw_only=True, rename="camel"
 
 
 class Trigger(msgspec.Struct, frozen=True, kw_only=True):
-    """When something is done."""
+    """When a lifetime action runs."""
 
     lifetime_percentage: int | None = None
     days_before_expiry: int | None = None
 
 
 class Action(msgspec.Struct, frozen=True, kw_only=True):
-    """What is done."""
+    """What a lifetime action does."""
 
     action_type: str
 
 
 class LifetimeAction(msgspec.Struct, frozen=True, kw_only=True):
-    """Both."""
+    """An action with its trigger."""
 
     trigger: Trigger
     action: Action
@@ -77,7 +77,7 @@ class Issuer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
-    """The whole."""
+    """A certificate policy."""
 
     key_props: KeyProperties | None = None
     secret_props: SecretProperties | None = None
@@ -87,7 +87,7 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def to_engine(policy: Policy | None) -> dict[str, Any]:
-    """Members of the engine's request. Raises InvalidArgument, and Unimplemented for what neither does."""
+    """Convert a policy to engine parameters. Raises InvalidArgument, and Unimplemented for unsupported features."""
     if policy is None:
         return {}
     key, x509 = policy.key_props or KeyProperties(), policy.x509_props or X509Properties()
@@ -108,7 +108,7 @@ def to_engine(policy: Policy | None) -> dict[str, Any]:
 
 
 def from_engine(policy: dict[str, Any], url: str) -> dict[str, Any]:
-    """A policy as Azure shows it. url: its id."""
+    """Convert the engine's policy to Azure's format. url: the policy's id."""
     rsa, hsm = policy["key_type"] == "rsa", "-HSM" if policy["hsm"] else ""
     bits = policy["key_bits"] or (2048 if rsa else 256)
     key = {"exportable": policy["exportable"], "kty": ("RSA" if rsa else "EC") + hsm, "key_size": bits}
@@ -145,7 +145,7 @@ def _key(key: KeyProperties) -> dict[str, Any]:
     kty = key.kty.removesuffix("-HSM")
     if kty not in ("RSA", "EC") or (key.crv or "P-256") not in ("P-256", "P-384", "P-521"):
         raise InvalidArgument(
-            "kty must be RSA or EC, perhaps with -HSM, and crv P-256, P-384 or P-521", field="key_props"
+            "kty must be RSA or EC, optionally with -HSM, and crv must be P-256, P-384 or P-521", field="key_props"
         )
     bits = key.key_size if kty == "RSA" else int((key.crv or f"P-{key.key_size or 256}")[2:])
     return {"key_type": kty.lower(), "key_bits": bits, "hsm": kty != key.kty}
@@ -168,7 +168,8 @@ def _renewal(actions: tuple[LifetimeAction, ...] | None) -> dict[str, int]:
     for one in actions or ():
         if one.action.action_type.lower() != "autorenew":
             raise Unimplemented(
-                "nobody is sent mail from here: take the action AutoRenew, and watch renewal_error of the certificate"
+                "email notifications are not supported: use the action AutoRenew, and monitor the"
+                " certificate's renewal_error"
             )
         given["renewed_days_before"] = one.trigger.days_before_expiry or 0
         given["renewed_at_percent"] = one.trigger.lifetime_percentage or 0

@@ -1,4 +1,4 @@
-"""Refusals in the form and with the codes of Azure, whose clients tell them apart by status and code. Pure."""
+"""Translates errors to Azure's format, statuses and codes. Pure."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ _INNER = {
     "key_managed": "KeyManagedByKeyVault",
     "secret_managed": "SecretManagedByKeyVault",
 }
-"""The inner codes of refusals that have a kind."""
+"""Azure's inner error codes, by the error's `kind`."""
 
 
 def refusal(error: HoldfastError, kind: str = "", method: str = "GET") -> Answer:
-    """The answer to a request that was refused. kind: the first word of its path."""
-    deleted = error.details.get("kind") == "secret_deleted"  # gone for who reads it, in the way of who writes
+    """Return the response for an error. kind: the first segment of the request's path."""
+    deleted = error.details.get("kind") == "secret_deleted"  # 404 for a read, 409 for a write
     if isinstance(error, NotFound) or (deleted and method == "GET"):
         status, code = 404, _NOT_FOUND.get(kind.removeprefix("deleted"), "NotFound")
     elif deleted:
@@ -63,7 +63,10 @@ def refusal(error: HoldfastError, kind: str = "", method: str = "GET") -> Answer
 
 
 def challenge(place: Place) -> tuple[bytes, bytes]:
-    """The header by which clients learn where to log in, and for what. They know by the name "adfs" that this is no
-    authority of Microsoft's: they ask nobody there about it, and take whatever tenant they are set up for."""
+    """Return the WWW-Authenticate header, which tells clients where to log in and for which resource.
+
+    The name "adfs" marks a non-Microsoft authority: clients then skip instance discovery and accept any configured
+    tenant.
+    """
     text = f'Bearer authorization="{place.url}/adfs", resource="{place.resource}"'
     return b"www-authenticate", text.encode("latin-1")

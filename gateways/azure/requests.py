@@ -1,4 +1,4 @@
-"""What a request of Azure's clients asks for: which vault, which path, with which members, and who asks. Pure."""
+"""Parses a request to Azure's API: its vault, path, parameters and caller. Pure."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ _ESCAPED = re.compile(r"%[0-9A-Fa-f]{2}")
 _BOM = b"\xef\xbb\xbf"
 
 PAGE_SIZE = 25
-"""As many things are on a page, as in Azure."""
+"""The default and maximum page size, as in Azure."""
 
 
 def is_azures(path: str) -> bool:
-    """Whether this is a path of Azure's API, or of the logins that its clients make before."""
+    """Return whether a path belongs to Azure Key Vault's API or to its login endpoints."""
     return _OURS.fullmatch(path) is not None
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True):
-    """One request. path: its segments, decoded; an empty one stands for the newest version."""
+    """A parsed request. path: the decoded segments; an empty version segment means the latest version."""
 
     method: str
     path: tuple[str, ...]
@@ -51,17 +51,17 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
         return f"<Asked {self.method}>"
 
     def members(self, form: type[T]) -> T:
-        """The body, a JSON object. Raises InvalidArgument, which quotes nothing."""
+        """Decode and validate the JSON body. Raises InvalidArgument, which never quotes the body."""
         check_value_count(self.body)
         try:
             return msgspec.json.decode(self.body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:
-            raise InvalidArgument(f"the request's body is not as it should be: {misfit(error)}", field="body") from None
+            raise InvalidArgument(f"invalid request body: {misfit(error)}", field="body") from None
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise InvalidArgument("the request's body must be a JSON object in UTF-8", field="body") from None
 
     def page_size(self) -> int:
-        """How many things are asked for."""
+        """Return the requested page size."""
         text = self.query.get("maxresults", str(PAGE_SIZE))
         if not text.isascii() or not text.isdecimal() or not int(text[:9]) > 0:
             raise InvalidArgument("maxresults must be 1 or more", field="maxresults")
@@ -69,44 +69,46 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def path_of(raw_path: bytes) -> tuple[str, ...]:
-    """The segments. Names with a slash in them come escaped twice, since clients escape what stands in an id again."""
+    """Return the decoded path segments. A name with a slash arrives escaped twice, because clients escape an id's
+    segments again.
+    """
     try:
         segments = [unquote(part).decode() for part in raw_path.partition(b"?")[0].removeprefix(b"/").split(b"/")]
         segments = [unquote(one.encode()).decode() if _ESCAPED.search(one) else one for one in segments]
     except UnicodeDecodeError:
-        raise InvalidArgument("the path is not UTF-8: encode its characters as %XX of UTF-8", field="path") from None
+        raise InvalidArgument("the path is not UTF-8: percent-encode it as UTF-8", field="path") from None
     return tuple(segments[:-1] if segments[-1] == "" else segments)
 
 
 def query_of(query: bytes) -> dict[str, str]:
-    """The query; the last of several counts."""
+    """Parse the query. The last of repeated parameters wins."""
     try:
         query.decode("ascii")
         fields = parse_form(query, fields_max=100)
     except ValueError:
-        raise InvalidArgument("the query does not parse: encode it as %XX of UTF-8", field="query") from None
+        raise InvalidArgument("the query cannot be parsed: percent-encode it as UTF-8", field="query") from None
     return {name.lower(): value for name, value in fields}
 
 
 def check_version(query: Mapping[str, str]) -> None:
-    """Raise InvalidArgument without a version of the API that Azure has had since 2020."""
+    """Raise InvalidArgument unless `api-version` is 7.0 or later."""
     if not _VERSION.fullmatch(query.get("api-version", "")):
         raise InvalidArgument("api-version must be 7.0 or later, such as 7.6 or 2025-07-01", field="api-version")
 
 
 def header(headers: Sequence[tuple[bytes, bytes]], name: bytes) -> str:
-    """A header, empty where there is none."""
+    """Return a header's value; empty if it is missing."""
     return next((value.decode("latin-1") for key, value in headers if key == name), "")
 
 
 def bearer_of(headers: Sequence[tuple[bytes, bytes]]) -> str:
-    """The token; empty where there is none."""
+    """Return the bearer token; empty if there is none."""
     scheme, _, token = header(headers, b"authorization").partition(" ")
     return token_of(token.strip(), "Authorization") if scheme.lower() == "bearer" else ""
 
 
 def call_of(call_id: str, asked: Asked, remote_address: str, certificates: tuple[str, ...]) -> Call:
-    """Who asks."""
+    """Return the metadata of the call."""
     return Call(
         id=call_id,
         token=asked.token,
@@ -118,12 +120,12 @@ def call_of(call_id: str, asked: Asked, remote_address: str, certificates: tuple
 
 
 def to_base64(text: str, field: str) -> str:
-    """Base64 as core takes it, from the form for URLs that Azure has. Raises InvalidArgument."""
+    """Convert Azure's base64url to the base64 that core accepts. Raises InvalidArgument."""
     return base64.b64encode(to_bytes(text, field)).decode()
 
 
 def to_bytes(text: str, field: str) -> bytes:
-    """Bytes from base64url."""
+    """Decode base64url."""
     try:
         return base64.b64decode(text.rstrip("=") + "=" * (-len(text.rstrip("=")) % 4), altchars=b"-_", validate=True)
     except (ValueError, binascii.Error):
@@ -131,12 +133,12 @@ def to_bytes(text: str, field: str) -> bytes:
 
 
 def from_base64(text: Any) -> str:
-    """The form for URLs of what core gives."""
+    """Convert core's base64 to base64url."""
     return str(text).translate(_FOR_URLS)
 
 
 def from_bytes(value: bytes) -> str:
-    """Base64url of bytes."""
+    """Encode bytes as base64url."""
     return base64.urlsafe_b64encode(value).rstrip(b"=").decode()
 
 

@@ -1,4 +1,4 @@
-"""`/secrets` and `/deletedsecrets`: the KV engine's secrets, as texts."""
+"""`/secrets` and `/deletedsecrets`: the KV engine's secrets, as strings."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
-    """What is said of a version."""
+    """The attributes of a version."""
 
     enabled: bool | None = None
     nbf: int | None = None
@@ -32,7 +32,7 @@ class ChangedSecret(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     tags: dict[str, str] | None = None
 
     def given(self) -> dict[str, Any]:
-        """Members of the engine's request."""
+        """Return the attributes as engine parameters."""
         attributes = self.attributes or Attributes()
         return {
             "enabled": attributes.enabled,
@@ -59,7 +59,7 @@ class Backup(msgspec.Struct, frozen=True):
 
 
 async def serve(vault: Vault) -> Answer:
-    """Answer a request below `/secrets`."""
+    """Serve a request under `/secrets`."""
     try:
         return await _serve(vault)
     except NotFound:
@@ -104,7 +104,7 @@ async def _serve(vault: Vault) -> Answer:
 
 
 async def serve_deleted(vault: Vault) -> Answer:
-    """Answer a request below `/deletedsecrets`."""
+    """Serve a request under `/deletedsecrets`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.secrets
     match method, rest:
@@ -134,13 +134,13 @@ async def _read(vault: Vault, name: str, version: str) -> Answer:
             return await as_secret(vault, name, version)
         except (NotFound, PermissionDenied):
             raise error from None
-    # Bytes that an AWS client has stored: Azure has texts only, and its users keep bytes as base64.
+    # An AWS client may have stored bytes. Azure has only strings, so they are returned as base64.
     value = found["text"] if "text" in found else found["binary"]
     return Answer(200, {"value": value, **_bundle(vault, name, found["metadata"])})
 
 
 async def _versions(vault: Vault, name: str) -> Answer:
-    """A page of the versions. Where it begins is said by a version's number."""
+    """Return a page of a secret's versions. The cursor is a version number."""
     try:
         found = await vault.ask(Operation.READ, f"{vault.places.secrets}/metadata/{name}", {"details": True})
     except (NotFound, PermissionDenied) as error:
@@ -152,7 +152,9 @@ async def _versions(vault: Vault, name: str) -> Answer:
         raise _not_there()
     after, limit = vault.after() or "0", vault.asked.page_size()
     if not after.isdecimal():
-        raise InvalidArgument("$skiptoken must be that of the page before, unchanged", field="$skiptoken")
+        raise InvalidArgument(
+            "$skiptoken is invalid: send the one from the previous page, unchanged", field="$skiptoken"
+        )
     page = [one for one in found["versions"] if one["version"] > int(after[:9]) and _is_there(one)][:limit]
     return vault.page(
         (_bundle(vault, name, one) for one in page), "" if is_last(len(page), limit) else str(page[-1]["version"])
@@ -160,7 +162,7 @@ async def _versions(vault: Vault, name: str) -> Answer:
 
 
 async def _list(vault: Vault, *, deleted: bool) -> Answer:
-    """A page of the secrets that the token may see, from all folders."""
+    """Return a page of the secrets that the token may see, from all folders."""
     items, last = list[dict[str, Any]](), ""
     if not in_certificates(vault):
         given = {
@@ -179,7 +181,7 @@ async def _list(vault: Vault, *, deleted: bool) -> Answer:
 
 
 def _item(vault: Vault, name: str, secret: dict[str, Any]) -> dict[str, Any]:
-    """A secret in a list, whose id names no version."""
+    """Return a list item, whose id has no version."""
     return {**_bundle(vault, name, secret["current"]), "id": vault.url("secrets", name)}
 
 
@@ -193,7 +195,7 @@ def _deleted(vault: Vault, name: str, secret: dict[str, Any]) -> dict[str, Any]:
 
 
 def _current(secret: dict[str, Any]) -> dict[str, Any]:
-    """The current version of a secret that is shown whole, or of one in a list."""
+    """Return the current version from a secret's metadata or from a list item."""
     versions = [secret["current"]] if "current" in secret else secret["versions"]
     found: dict[str, Any] | None = next((one for one in versions if one["version"] == secret["current_version"]), None)
     if found is None:
@@ -202,7 +204,7 @@ def _current(secret: dict[str, Any]) -> dict[str, Any]:
 
 
 def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
-    """A version without its value."""
+    """Return a secret bundle without its value."""
     attributes = {
         "enabled": version["enabled"],
         "nbf": to_unix(version["not_before"]),
@@ -225,4 +227,4 @@ def _is_there(version: dict[str, Any]) -> bool:
 
 
 def _not_there() -> NotFound:
-    return NotFound("there is no such secret: it was never written, or is deleted")
+    return NotFound("the secret does not exist or is deleted")

@@ -1,4 +1,4 @@
-"""Times: Unix seconds in Azure, RFC 3339 here. Pure."""
+"""Converts between Azure's Unix seconds and the engines' RFC 3339 times. Pure."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from holdfast.proto.errors import InvalidArgument
 
 
 def to_unix(text: str) -> int | None:
-    """Unix seconds; None for no time."""
+    """Convert to Unix seconds; None for the empty string."""
     return int(datetime.fromisoformat(text).timestamp()) if text else None
 
 
 def from_unix(seconds: int | None) -> str | None:
-    """A time as the engines take it. Raises InvalidArgument."""
+    """Convert to RFC 3339. Raises InvalidArgument."""
     if seconds is None:
         return None
     try:
         return datetime.fromtimestamp(seconds, UTC).isoformat()
     except (ValueError, OverflowError, OSError):
-        raise InvalidArgument("nbf and exp are Unix seconds", field="attributes") from None
+        raise InvalidArgument("nbf and exp must be Unix times in seconds", field="attributes") from None

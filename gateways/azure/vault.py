@@ -1,4 +1,4 @@
-"""A vault for the time of one request: what the translations of secrets, keys and certificates ask core by."""
+"""The context of one Azure request: the handlers of secrets, keys and certificates use it to call core."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from holdfast.gateways.common.validation import decode_page_token, encode_page_t
 from holdfast.proto.errors import NotFound, Unimplemented
 
 PART = "part"
-"""The member of a next page's query that says in which mount it is."""
+"""The query parameter of a next-page link that selects the mount."""
 
 
 class Answer(NamedTuple):
-    """What is sent back. body: None for none."""
+    """An HTTP response. body: None for no body."""
 
     status: int
     body: dict[str, Any] | None = None
@@ -30,7 +30,7 @@ Handle = Callable[[Request], Awaitable[Response]]
 
 
 class Vault:
-    """handle: core's."""
+    """The context of one request. handle: `Core.handle`."""
 
     def __init__(self, handle: Handle, call: Call, asked: Asked, places: AzurePlaces) -> None:
         self._handle = handle
@@ -38,49 +38,52 @@ class Vault:
         self.asked = asked
         self.places = places
         self.recovery: dict[str, Any] = {}
-        """What an answer about secrets has said of those that are deleted."""
+        """The mount's recovery settings, from the last response that had them."""
 
     async def ask(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
-        """What core answers. Raises as core; members that are None are not sent."""
+        """Send a request to core, omitting parameters that are None. Raises as `Core.handle`."""
         given = {name: value for name, value in (data or {}).items() if value is not None}
-        # In a mount without versions, every path is a secret's name.
+        # In an unversioned mount, these paths would name secrets.
         needs = VERSIONED_SECRETS if path.startswith(f"{self.places.secrets}/") else ""
         found = data_of(await self._handle(request_of(self._call, operation, path, given, needs=needs)))
         self.recovery = found.get("recovery", self.recovery)
         return found
 
     def url(self, *path: str) -> str:
-        """The address of something in the vault: its id."""
+        """Return the URL of an object in the vault, which is its id."""
         return "/".join((self.asked.place.url, *(quote(part, safe="") for part in path)))
 
     def page(self, items: Iterable[dict[str, Any]], last: str, part: str = "") -> Answer:
-        """A page of a list. last: where the next one goes on; empty when there is none. part: of a list that goes on in
-        another mount, in which one the next page does; it begins there without `last`."""
+        """Return a page of a list.
+
+        last: the cursor of the next page; empty after the last page. part: the mount in which the next page continues,
+            from its start if `last` is empty.
+        """
         query = f"api-version={quote(self.asked.query['api-version'])}&maxresults={self.asked.page_size()}"
         query += (f"&{PART}={part}" if part else "") + (f"&$skiptoken={encode_page_token(last)}" if last else "")
         more = f"{self.url(*self.asked.path)}?{query}" if last or part else None
         return Answer(200, {"value": list(items), "nextLink": more})
 
     def after(self) -> str:
-        """Where the page that is asked for begins."""
+        """Return the cursor of the requested page."""
         return decode_page_token(self.asked.query.get("$skiptoken", ""))
 
 
 def nowhere() -> Unimplemented:
-    """For what Azure has and this gateway lacks, or neither has."""
-    return Unimplemented("nothing is served here by this method: see what works in docs/reference/azure-key-vault.md")
+    """Return the error for an unsupported method or path."""
+    return Unimplemented("this method and path are not supported: see docs/reference/azure-key-vault.md")
 
 
 def is_last(found: int, limit: int) -> bool:
-    """Whether a page of a list has nothing after it."""
+    """Return whether a page is the last of its list."""
     return found < limit
 
 
 async def listed(vault: Vault, path: str, data: dict[str, Any]) -> dict[str, Any]:
-    """What core lists. Azure has an empty list where core finds nothing."""
+    """List a path. Where core raises NotFound, Azure returns an empty list."""
     try:
         return await vault.ask(Operation.LIST, path, data)
     except NotFound as error:
-        if error.details:  # there is no mount
+        if error.details:  # the mount does not exist
             raise
         return {"keys": []}

@@ -1,1 +1,1 @@
-"""What all protocols share: the call, the interceptor it passes, and the checks of what it brings."""
+"""Code that all protocols share: call metadata, the interceptor, limits and validation."""

@@ -1,7 +1,7 @@
-"""Reads of secrets by protocols that show when a secret was last read.
+"""Tracks the last access date of secrets, for the protocols that report it.
 
-The first read of a secret in a day is a write for that. Where it cannot be one (the disks are full, or the primary of
-this cluster is away), the value matters more than the day.
+The first read of a secret each day is also a write. If that write fails (the disks are full, or the primary cluster is
+unavailable), the read succeeds without recording the date.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from holdfast.core.request import Request, Response
 from holdfast.proto.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable
 
 ACCESSED = "accessed"
-"""The member of a read that is to count as an access."""
+"""The parameter that makes a read record its access date."""
 
 WRITE_S = 2.0
-"""How long such a read may take as a write, in seconds."""
+"""The timeout of a read that records its access date."""
 
 REST_S = 60.0
-"""How long no day is kept after that failed, so that reads do not wait one after the other."""
+"""How long tracking pauses after a failure, so that not every read waits for the timeout."""
 
 Handle = Callable[[Request], Awaitable[Response]]
 
 
 class KeepsAccesses:
-    """Core's handle, which it calls."""
+    """Wraps `Core.handle`, and retries a read without access tracking if the date cannot be recorded."""
 
     def __init__(self, handle: Handle, clock: Callable[[], float] = time.monotonic) -> None:
         self._handle = handle
@@ -35,10 +35,10 @@ class KeepsAccesses:
         self._rests_until_s = float("-inf")
 
     async def __call__(self, request: Request) -> Response:
-        """Answer a request."""
+        """Serve a request."""
         if ACCESSED not in request.data:
             return await self._handle(request)
-        # Without an id: the answer to a write is kept for who sends it again, and none with a value in it is to be.
+        # Drop the request id: the response to a write with an id is stored, and this response contains the secret.
         request = msgspec.structs.replace(request, request_id=None, node_retries=False)
         if self._clock() >= self._rests_until_s:
             try:

@@ -1,4 +1,4 @@
-"""The body of a request: receiving it, and parsing a large one only for a caller with a valid token."""
+"""Receives request bodies, and parses a large body only after its token is verified."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 def is_large(body: bytes) -> bool:
-    """Whether a body is too expensive to parse for an unauthenticated client."""
+    """Return whether a body is too expensive to parse for an unauthenticated client."""
     return len(body) > UNAUTHENTICATED_BYTES_MAX or json_codec.is_expensive(body) or _has_many_escapes(body)
 
 
@@ -42,7 +42,7 @@ def check_value_count(body: bytes) -> None:
 
 
 class BodyParser:
-    """Runs a gateway's parser. handle: core's."""
+    """Runs a gateway's parser. handle: `Core.handle`."""
 
     def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
         self._handle = handle
@@ -54,8 +54,9 @@ class BodyParser:
     async def parse(
         self, call: Call, operation: Operation, path: str, body: bytes, parse: Callable[[bytes], T]
     ) -> tuple[T, Call]:
-        """`parse(body)`, and the call with the time that it has left. A large body needs a valid token first, and an
-        expensive one is parsed in a thread."""
+        """Return `parse(body)`, and the call with its remaining timeout. A large body requires a valid token, and an
+        expensive body is parsed in the JSON thread.
+        """
         if not is_large(body):
             return parse(body), call
         deadline = start_deadline(call.request_id, call.timeout_s)
@@ -68,7 +69,7 @@ class BodyParser:
 
 
 async def whole_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:
-    """All of it. Raises InvalidArgument for one that is too large or never comes, and Overloaded."""
+    """Receive the complete body. Raises InvalidArgument if it is too large or times out, and Overloaded."""
     event = await receive()
     body: bytes = event.get("body", b"")
     if len(body) > bytes_max:
@@ -80,7 +81,7 @@ async def whole_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED
         while event.get("more_body"):
             event = await counted()
             if event["type"] == "http.disconnect":
-                raise Unavailable("the client has gone before its request was there")
+                raise Unavailable("the client disconnected before its request was complete")
             parts.append(event.get("body", b""))
             size += len(parts[-1])
             if size > bytes_max:
@@ -89,4 +90,4 @@ async def whole_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED
 
 
 def _too_large(bytes_max: int) -> InvalidArgument:
-    return InvalidArgument(f"the request is larger than {bytes_max} bytes: send less at once")
+    return InvalidArgument(f"the request is larger than {bytes_max} bytes: send a smaller request")

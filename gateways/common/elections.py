@@ -12,22 +12,26 @@ from holdfast.core.request import Request, Response
 from holdfast.proto.errors import SETTLING, Fatal, HoldfastError, NoLeader, OutcomeUnknown
 
 ELECTION_S = 10.0
-"""How long requests wait for a leader, all together: who comes later is refused at once, for then it is no election."""
+"""How long requests wait for a leader, counted from the first failure. Later requests fail immediately: the outage is
+longer than an election.
+"""
 
 PAUSE_S, PAUSE_S_MAX = 0.05, 0.4
-"""The first pause between two tries, and the longest: the node has an election to take part in."""
+"""The initial and the maximum backoff, which leaves the node time for the election."""
 
 
 class Elections:
-    """handle: core's."""
+    """Retries requests during a leader election. handle: `Core.handle`."""
 
     def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
         self._handle = handle
         self._over_at: float | None = None
 
     async def serve(self, request: Request) -> Response:
-        """Have core serve a request; again while there is no leader, and when its outcome is unknown and it has an id,
-        by which it takes effect once. Core itself retries a write that has no id. Raises as core."""
+        """Serve a request. Retry it while there is no leader, and after an unknown outcome if it has a request id.
+
+        Core itself retries a write that has no id. Raises as `Core.handle`.
+        """
         request = msgspec.structs.replace(request, node_retries=True)
         try:
             response = await self._handle(request)
@@ -54,7 +58,7 @@ class Elections:
             except HoldfastError as again:
                 if unknown is None or isinstance(again, (Fatal, *SETTLING)):
                     raise
-                raise unknown from None  # a token that is refused by now says nothing of what was done before
+                raise unknown from None  # a rejected retry says nothing about the earlier attempt
             else:
                 self._over_at = None
                 return response
@@ -62,7 +66,7 @@ class Elections:
 
 
 def _older(request: Request, seconds: float) -> Request:
-    """A request as it is sent again, so long after the first time."""
+    """Return the request for a retry, `seconds` after the first attempt."""
     request_id = request.request_id
     if request_id is not None:
         # An AWS retry has the maximum age from the start. The shorter timeout keeps the proposal within its limit.

@@ -22,9 +22,10 @@ def unquote(data: bytes) -> bytes:
 
 
 def parse_form(data: bytes, *, fields_max: int, errors: str = "strict") -> list[tuple[str, str]]:
-    """The names and values of a query or form, in order; a value may be empty. errors: as for `bytes.decode`.
+    """Return the names and values of a query or form, in order. A value may be empty. errors: as for `bytes.decode`.
 
-    Raises ValueError for more than `fields_max` fields, and for text that is not UTF-8."""
+    Raises ValueError for more than `fields_max` fields, and for text that is not UTF-8.
+    """
     if data.count(b"&") >= fields_max:
         raise ValueError("too many fields")
     fields = (field.partition(b"=") for field in data.replace(b"+", b" ").split(b"&") if field)

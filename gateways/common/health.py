@@ -1,4 +1,4 @@
-"""The node's health: one word for its state, and what each protocol makes of it."""
+"""The node's health state, which all protocols report."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ HEALTH_STATUS = {
 
 
 class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
-    """state: a key of HEALTH_STATUS. leader_id: empty when none is known. dr_mode, performance_mode: what the
-    cluster is to others."""
+    """A node's health. state: a key of HEALTH_STATUS. leader_id: empty if unknown. dr_mode, performance_mode: the
+    cluster's replication modes.
+    """
 
     state: str
     node_id: str
@@ -25,8 +26,10 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def state_of(consensus: Consensus, *, initialized: bool, sealed: bool, secondary: bool = False) -> str:
-    """One word for what a node can do: `active` serves and leads, `standby` serves through the leader. secondary:
-    whether its cluster is one for disaster recovery, and serves nothing."""
+    """Return the node's health state: `active` for the leader, `standby` for a follower.
+
+    secondary: whether the cluster is a DR secondary, which serves no requests.
+    """
     if not initialized:
         return "uninitialized"
     if sealed:

@@ -1,7 +1,7 @@
-"""What every call passes, whatever protocol it came by: admission, deadline, errors, measurement and log.
+"""Handles every call of every protocol: admission, deadline, error handling, metrics and logging.
 
-It knows no protocol. Who translates one hands in how the call is read and what is done with it, and gets the answer or
-an error of the one tree back.
+A gateway passes in one function that parses the call's metadata and one that handles it. It gets back the response or a
+HoldfastError.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from holdfast.gateways.common.limits import (
 )
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Overloaded, Unavailable
 
-# Messages that have not come whole yet. No token is known by then, so all of them share one limit.
+# Partly received messages share one limit, because their tokens are not verified yet.
 
 
 class Intake:
@@ -43,8 +43,10 @@ class Intake:
 
     @asynccontextmanager
     async def receiving(self, receive: Receive) -> AsyncIterator[Receive]:
-        """`receive`, for one message, which is whole when the block ends. Raises Overloaded when the node holds
-        too much, and InvalidArgument when the message does not come in time."""
+        """Yield a `receive` that counts the bytes of one message until the block ends.
+
+        Raises Overloaded if the node buffers too much, and InvalidArgument if the message times out.
+        """
         brought = 0
 
         async def counted() -> Event:
@@ -54,7 +56,7 @@ class Intake:
             brought += size
             self.held_bytes += size
             if self.held_bytes > self._bytes_max:
-                raise Overloaded("this node is receiving as much as it may hold; try again or use another")
+                raise Overloaded("this node's buffer for incoming requests is full; retry or use another node")
             return event
 
         try:
@@ -67,8 +69,10 @@ class Intake:
 
 
 class Outflow:
-    """Counts the bytes of whole answers until clients have taken them; one per node. kept: how large one may be that is
-    never refused."""
+    """Counts the bytes of responses until clients have received them; one per node.
+
+    kept: responses up to this size are never rejected.
+    """
 
     def __init__(self, bytes_max: int = UNTAKEN_BYTES_MAX, *, kept: int = ANSWER_BYTES_KEPT) -> None:
         self._bytes_max = bytes_max
@@ -76,12 +80,12 @@ class Outflow:
         self.held_bytes = 0
 
     def check(self, size: int) -> None:
-        """To be asked before an answer is begun. Raises Overloaded for a large one while clients take theirs slowly."""
+        """Raise Overloaded for a large response if too many bytes are unsent. Call this before `send`."""
         if size > self._kept and self.held_bytes + size > self._bytes_max:
-            raise Overloaded("this node holds as many answers as it may that clients have yet to take; use another")
+            raise Overloaded("this node's buffer for unsent responses is full; use another node")
 
     async def send(self, send: Send, size: int, *events: Event) -> None:
-        """Send an answer, of which `size` bytes are its body."""
+        """Send a response whose body has `size` bytes."""
         self.held_bytes += size
         try:
             for event in events:
@@ -91,7 +95,7 @@ class Outflow:
 
 
 DEADLINE_GRACE_S = 1.0
-"""The layers below answer in time by themselves; this backstop ends what does not."""
+"""Lower layers enforce deadlines themselves. A call that overruns its deadline by this much is cancelled here."""
 
 SWEEP_INTERVAL_S = 0.5
 
@@ -104,13 +108,13 @@ _verbose = logging.getLogger(__name__).isEnabledFor
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True):
-    """What the interceptor needs to know of a kind of call.
+    """Describes one type of call to the interceptor.
 
-    name: as metrics and the log show it.
-    counted: whether the cap on requests in flight, or on streams, applies; not to what must get through to a full node,
-        or has a cap of its own.
-    wraps: whether the answer can be kept wrapped.
-    stream_s: how long a streaming call may last; None for a call with a single answer, which ends at its own deadline.
+    name: the label in metrics and logs.
+    counted: whether the limit on concurrent requests or streams applies. False for calls that must reach an overloaded
+        node or have their own limit.
+    wraps: whether the call supports response wrapping.
+    stream_s: the maximum duration of a streaming call; None for a unary call, which has its own deadline.
     """
 
     name: str
@@ -120,16 +124,17 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Meter(Protocol):
-    """Counts calls."""
+    """Records metrics of calls."""
 
     def call_done(self, method: str, outcome: str, seconds: float) -> None:
-        """A call has ended."""
+        """Record a finished call."""
 
 
 class Interceptor:
     """Admits, runs and measures calls; one per node.
 
-    After a Fatal error the node stops, once the answer is out (law 7)."""
+    After a Fatal error the node sends the error response and then stops.
+    """
 
     def __init__(
         self,
@@ -150,17 +155,17 @@ class Interceptor:
         self._streams = 0
         self._loop = asyncio.get_running_loop()
         self._running: dict[asyncio.Task[Any], tuple[float, float, Entry, Call]] = {}
-        """When each call must end and when it came, and what it is."""
+        """The deadline, start time, entry and metadata of each running call."""
         self._ended: dict[asyncio.Task[Any], HoldfastError] = {}
         self._sweeping = False
 
     @property
     def in_flight(self) -> int:
-        """Calls being served, streams not counted."""
+        """The number of unary calls in progress."""
         return self._in_flight
 
     def under_way(self) -> list[tuple[Entry, Call, float]]:
-        """Every call that is being served, and for how many seconds."""
+        """Return every call in progress, with its duration in seconds."""
         now = self._runtime.monotonic()
         return [(entry, call, now - started) for _, started, entry, call in self._running.values()]
 
@@ -172,9 +177,10 @@ class Interceptor:
         handle: Callable[[M, Call], Awaitable[R]],
         message: M,
     ) -> R:
-        """Run one call to its answer, `handle(message, call)`. The call is `read(source, id)`, and the id this node's.
+        """Run one call: return `handle(message, read(source, id))`, where `id` is a new call id.
 
-        Raises HoldfastError, and nothing else but CancelledError."""
+        Raises only HoldfastError and CancelledError.
+        """
         started = self._runtime.monotonic()
         call_id = self._id_bytes(16).hex()
         outcome = "OK"
@@ -211,7 +217,7 @@ class Interceptor:
             raise ended from None
         except Exception:
             outcome = "INTERNAL"
-            # The logger's processors keep the kind of exception and its frames, never its text or values.
+            # The logger records the exception's type and frames, never its message or values.
             log.exception("unexpected exception in a call", method=entry.name, request_id=call_id)
             raise unexpected(call_id) from None
         finally:
@@ -225,27 +231,29 @@ class Interceptor:
                 log.debug("call", method=entry.name, outcome=outcome, request_id=call_id)
 
     async def drain(self, timeout_s: float) -> None:
-        """Wait for the calls under way, for so long at most; then end them. Endless streams are ended at once."""
+        """Wait up to `timeout_s` for calls in progress, then cancel them. Endless streams are cancelled immediately."""
         for task, (ends_at, *_) in list(self._running.items()):
             if ends_at == math.inf:
-                self._end(task, Unavailable("this node stops; use another"))
+                self._end(task, Unavailable("this node is shutting down; use another node"))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while self._running:
                     await asyncio.wait(list(self._running))
         for task in list(self._running):
-            self._end(task, OutcomeUnknown("the node stopped before it had finished; retry under the same request id"))
+            self._end(
+                task, OutcomeUnknown("the node stopped before the request finished; retry under the same request id")
+            )
 
     def _admit(self, entry: Entry) -> None:
         if not entry.counted:
             return
         if entry.stream_s is None:
-            raise Overloaded(f"this node serves {self._in_flight_max} requests already; try again or use another")
+            raise Overloaded(f"this node is already serving {self._in_flight_max} requests; retry or use another node")
         if self._streams > self._streams_max:
-            raise Overloaded(f"this node serves {self._streams_max} streams already; ask for single answers")
+            raise Overloaded(f"this node is already serving {self._streams_max} streams; retry or use another node")
 
     def _sweep(self) -> None:
-        """End what has not ended by itself. One timer for all calls, because one for each costs more than its call."""
+        """Cancel overdue calls. All calls share one timer: a timer per call would cost more than a small call."""
         overdue = self._runtime.monotonic() - DEADLINE_GRACE_S
         for task in [task for task, call in self._running.items() if call[0] < overdue]:
             self._end(task, OutcomeUnknown("the node did not finish in time; retry under the same request id"))
@@ -254,27 +262,29 @@ class Interceptor:
             self._loop.call_later(SWEEP_INTERVAL_S, self._sweep)
 
     def _end(self, task: asyncio.Task[Any], error: HoldfastError) -> None:
-        """Have a call end with an error, whatever it waits for."""
+        """Cancel a call, and make it raise `error`."""
         if task not in self._ended:
             self._ended[task] = error
             task.cancel()
 
 
 async def in_step(part: Awaitable[R], *, stall_s: float = STALL_S) -> R:
-    """Send or receive one part. Raises Unavailable when the other side does not go on: what one caller holds (a node
-    makes one snapshot at a time, and keeps a copy of its state meanwhile) is not held for hours."""
+    """Await the transfer of one chunk. Raises Unavailable if the client stalls.
+
+    A stalled client must not hold resources for hours: a node creates only one snapshot at a time, and retains a copy
+    of its state meanwhile.
+    """
     try:
         async with asyncio.timeout(stall_s):
             return await part
     except TimeoutError:
-        raise Unavailable(
-            f"the other side let the stream wait for {stall_s:.0f} s; see to the connection and try again"
-        ) from None
+        raise Unavailable(f"the stream stalled for {stall_s:.0f} s; check the connection and retry") from None
 
 
 def in_bulk(random_bytes: Callable[[int], bytes], size: int = 4096) -> Callable[[int], bytes]:
-    """The same randomness with a system call for many numbers instead of one for each. For ids, never for secrets: what
-    is handed out later stays in memory until then."""
+    """Return a buffered `random_bytes`, which saves system calls. Use it for ids, never for secrets: future output
+    stays in memory.
+    """
     held, at = b"", 0
 
     def take(count: int) -> bytes:
@@ -288,7 +298,7 @@ def in_bulk(random_bytes: Callable[[int], bytes], size: int = 4096) -> Callable[
 
 
 def unexpected(request_id: str) -> HoldfastError:
-    """What a caller learns of an exception that is not in the tree: nothing but where to look."""
+    """Return the error for an unexpected exception. It reveals only the request id to look for in the log."""
     return HoldfastError(
         f"internal error; the node's log has the details under request {request_id}", details={"request_id": request_id}
     )
@@ -296,7 +306,7 @@ def unexpected(request_id: str) -> HoldfastError:
 
 def _not_wrapped() -> InvalidArgument:
     return InvalidArgument(
-        "the answer of this call cannot be wrapped: read the path instead, as in"
-        " `holdfast read -wrap-ttl=5m secret/data/myapp/db`, or unset HOLDFAST_WRAP_TTL",
+        "the response of this call cannot be wrapped: read the path instead, as in `holdfast read"
+        " -wrap-ttl=5m secret/data/myapp/db`, or unset HOLDFAST_WRAP_TTL",
         field="x-vault-wrap-ttl",
     )

@@ -1,12 +1,9 @@
-"""The limits of what speaks to clients (law 6), in one place.
-
-At a limit the caller gets a clear error, never a stall.
-"""
+"""The limits of the client-facing APIs. At a limit the caller gets a clear error, never a stall."""
 
 from __future__ import annotations
 
 RECEIVED_BYTES_MAX = 2 * 1024 * 1024
-"""The largest message taken in: a secret of 1 MiB and what is around it. It is read before its token is known."""
+"""The largest incoming message: a secret of 1 MiB plus its envelope. It is received before its token is verified."""
 
 UNAUTHENTICATED_BYTES_MAX = 256 * 1024
 """The largest body that is parsed, or forwarded to the leader, before its token is verified. The largest login, a
@@ -19,42 +16,44 @@ LIST_MESSAGE_BYTES_MAX = 256 * 1024
 """The largest gRPC message that has a list or a map, whose items take 2 bytes each to send and up to 100 to decode."""
 
 INCOMING_BYTES_MAX = 256 * 1024 * 1024
-"""What all messages may take together that have not come whole yet: so much unauthenticated clients can make a node
-hold."""
+"""The total size of partly received messages, and so the memory that unauthenticated clients can occupy."""
 
 UNTAKEN_BYTES_MAX = 512 * 1024 * 1024
-"""What all answers may take together that clients have yet to take off the wire. A further one of many secrets or names
-is refused with Overloaded then."""
+"""The total size of unsent responses. Beyond it, large responses are rejected with Overloaded."""
 
 ANSWER_BYTES_KEPT = 4 * 1024 * 1024
-"""An answer of so much always gets through. One to a write is never larger: it must not be refused, for it was done."""
+"""Responses up to this size are never rejected. That covers all responses to writes, which have already taken effect.
+"""
 
 METADATA_BYTES_MAX = 16 * 1024
 """The largest metadata of one call."""
 
 HEAD_BYTES_MAX = 2 * METADATA_BYTES_MAX
-"""The most that is held of a call's beginning, a path and a query among it, before it is refused."""
+"""The largest request head: headers, path and query."""
 
 REQUESTS_IN_FLIGHT_MAX = 1024
-"""Requests served at the same time; one more is refused with Overloaded."""
+"""The maximum number of concurrent requests. Further requests get Overloaded."""
 
 STREAMS_MAX = 128
-"""Streaming calls (reflection, snapshots) at the same time; one more is refused with Overloaded."""
+"""The maximum number of concurrent streaming calls (reflection, snapshots). Further calls get Overloaded."""
 
 WATCHES_MAX = 4096
-"""Watches of secrets at the same time; one more is refused with Overloaded. They wait, and cost next to nothing."""
+"""The maximum number of concurrent watches of secrets, which are cheap while idle. Further watches get Overloaded."""
 
 CONNECTIONS_MAX = 12 * 1024
-"""Connections to the client port, of 30 kB each; a further one waits until another ends. At most half of the files that
-the process may open, since a store that cannot open its next file ends the node."""
+"""The maximum number of client connections, of 30 kB each; further connections wait. The listener also uses at most
+half of the process's file descriptors, because the node stops if storage cannot open a file.
+"""
 
 HEALTH_WATCHES_MAX = CONNECTIONS_MAX
-"""Watches of the node's health at the same time; one more is refused with Overloaded. A gRPC client that checks health
-keeps one for each of its connections, and does not use a node that refuses it."""
+"""The maximum number of concurrent health watches. A gRPC client that checks health opens one per connection, and does
+not use a node that rejects it.
+"""
 
 OPEN_MAX = REQUESTS_IN_FLIGHT_MAX + STREAMS_MAX + WATCHES_MAX + HEALTH_WATCHES_MAX + 256
-"""Calls that the network lets in, those that have not sent their message yet among them. Higher than the caps on
-requests, streams and watches, so that refusals carry our error, and health probes still get in to a full node."""
+"""The HTTP server's limit on concurrent calls, including those whose message has not arrived. It exceeds the sum of the
+limits above, so that rejections carry Holdfast's errors and health probes reach an overloaded node.
+"""
 
 STREAMS_PER_CONNECTION_MAX = 1024
 
@@ -71,10 +70,10 @@ PAGE_SIZE_MAX = 1000
 VERSIONS_PER_CALL_MAX = 1000
 
 DRAIN_TIMEOUT_S = 5.0
-"""How long calls in flight may take to end when the node stops."""
+"""How long shutdown waits for calls in progress."""
 
 FATAL_DRAIN_TIMEOUT_S = 0.5
-"""The same after a fatal error: time for the answers that report it to leave."""
+"""How long shutdown waits after a fatal error: enough to send the error responses."""
 
 STALL_S = 60.0
-"""How long the other side of a stream may let it wait: nothing taken off the wire, or nothing sent."""
+"""How long a client may stall a stream by neither reading nor sending."""

@@ -1,7 +1,6 @@
-"""The state of the cluster as a stream of bytes, and back, for every protocol that can carry one.
+"""Streams snapshots to and from clients, for every protocol that supports it.
 
-Any node may be asked for a restore. That one takes the file in, whole and verified, before the leader is informed where
-it is.
+Any node accepts a restore. It receives and verifies the whole file, and then tells the leader where the file is.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ STREAM_S_MAX = 6 * 3600.0
 """How long a snapshot may take to be sent or received."""
 
 RESTORE_S = 590.0
-"""How long the leader may take to restore a file that a node has taken in; calls between nodes may not take longer."""
+"""How long the leader may take to restore a received file. Calls between nodes cannot take longer."""
 
 
 class SnapshotStreams:
-    """handle, allowed: see Core."""
+    """Saves and restores snapshots. handle, allowed: the methods of `Core`."""
 
     def __init__(
         self,
@@ -46,18 +45,18 @@ class SnapshotStreams:
         self._distribution = distribution
 
     async def save(self, request: Request) -> AsyncGenerator[Made]:
-        """The file, in parts, of this node's own state, once that is known to be current. request: who asks."""
+        """Yield the chunks of a snapshot of this node's state, once that is current. request: identifies the caller."""
         asked = msgspec.structs.replace(request, operation=Operation.READ, path=SNAPSHOT_PATH)
         async with self._allowed(asked), aclosing(self._maker.make()) as parts:
             async for made in parts:
                 yield made
 
     async def restore(self, request: Request, parts: AsyncIterator[bytes], *, force: bool) -> Response:
-        """Take a file in, and have the leader restore it. request: who asks."""
+        """Receive a snapshot and have the leader restore it. request: identifies the caller."""
         path = FORCE_PATH if force else SNAPSHOT_PATH
         asked = msgspec.structs.replace(request, operation=Operation.UPDATE, path=path, timeout_s=RESTORE_S)
         async with self._allowed(asked, asks=False):
-            pass  # the leader decides, codes included; but who may not restore does not fill this node's disk either
+            pass  # the leader authorizes the restore, with MFA; this check protects the local disk
         sha256 = await self._take_in(parts)
         data = {"sha256": sha256.hex(), "holder": self._node_id}
         answer = await self._handle(msgspec.structs.replace(asked, data=data))
@@ -66,7 +65,7 @@ class SnapshotStreams:
         return answer
 
     async def _take_in(self, parts: AsyncIterator[bytes]) -> bytes:
-        """The file, durable and verified; its SHA-256."""
+        """Receive the file, store it durably, verify it, and return its SHA-256."""
         work, spool = self._distribution.work, self._distribution.spool
         incoming = await work(spool.begin)
         try:

@@ -1,5 +1,5 @@
-"""Checks of the typed services' fields. Every refusal names its field and never quotes what was sent: a path may be as
-telling as a secret.
+"""Validates the fields of the typed gRPC services. An error names its field and never quotes the value, because a path
+can be as sensitive as a secret.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PAGE_TOKEN_FORMAT = b"\x01"
 
 
 def check_mount(mount: str) -> str:
-    """The mount that a message names; the default one for an empty name."""
+    """Validate a mount path and return it, or the default mount if it is empty."""
     if not mount:
         return DEFAULT_MOUNT
     _check_path(mount, "mount", MOUNT_BYTES_MAX)
@@ -32,7 +32,7 @@ def check_mount(mount: str) -> str:
 
 
 def check_path(path: str) -> str:
-    """A path below a mount, which must name something."""
+    """Validate a non-empty path relative to a mount, and return it."""
     if not path:
         raise InvalidArgument("path must not be empty", field="path")
     _check_path(path, "path", PATH_BYTES_MAX)
@@ -40,7 +40,7 @@ def check_path(path: str) -> str:
 
 
 def check_folder(path: str) -> str:
-    """A path to list, without its trailing slash; empty for the top of the mount."""
+    """Validate a path to list, and return it without its trailing slash. Empty means the root of the mount."""
     folder = path.removesuffix("/")
     if path and not folder:
         raise InvalidArgument("path must not begin with '/'; leave it empty for the top of the mount", field="path")
@@ -50,7 +50,7 @@ def check_folder(path: str) -> str:
 
 
 def check_logical_path(path: str) -> str:
-    """A whole path as the generic service takes it; a trailing slash is for LIST and is dropped there."""
+    """Validate a full path for the logical service, and return it. A trailing slash is allowed, for LIST."""
     if not path:
         raise InvalidArgument("path must not be empty", field="path")
     _check_path(path.removesuffix("/"), "path", PATH_BYTES_MAX)
@@ -58,31 +58,31 @@ def check_logical_path(path: str) -> str:
 
 
 def check_versions(versions: Sequence[int], *, empty_ok: bool = False) -> list[int]:
-    """Version numbers, each above 0."""
+    """Validate version numbers, which start at 1, and return them."""
     if not versions and not empty_ok:
         raise InvalidArgument("versions must name at least one version", field="versions")
     if len(versions) > VERSIONS_PER_CALL_MAX:
-        raise InvalidArgument(f"versions has {len(versions)} members; at most {VERSIONS_PER_CALL_MAX} are allowed",
+        raise InvalidArgument(f"versions has {len(versions)} items; at most {VERSIONS_PER_CALL_MAX} are allowed",
                               field="versions")  # fmt: skip
     if any(not 0 < version < 2**63 for version in versions):
-        raise InvalidArgument("versions count from 1", field="versions")
+        raise InvalidArgument("version numbers start at 1", field="versions")
     return list(versions)
 
 
 def check_page_size(page_size: int) -> int:
-    """Names per page; 0 means the most."""
+    """Validate a page size and return it. 0 selects the maximum."""
     if page_size > PAGE_SIZE_MAX:
-        raise InvalidArgument(f"page_size is at most {PAGE_SIZE_MAX}", field="page_size")
+        raise InvalidArgument(f"page_size must be at most {PAGE_SIZE_MAX}", field="page_size")
     return page_size or PAGE_SIZE_MAX
 
 
 def encode_page_token(last_name: str) -> str:
-    """An opaque token that continues a listing after a name."""
+    """Return an opaque token that continues a list after `last_name`."""
     return base64.urlsafe_b64encode(_PAGE_TOKEN_FORMAT + last_name.encode()).decode().rstrip("=")
 
 
 def decode_page_token(token: str) -> str:
-    """The name to continue after; empty for the first page."""
+    """Return the name to continue after; empty for the first page."""
     if not token:
         return ""
     try:
@@ -94,7 +94,7 @@ def decode_page_token(token: str) -> str:
         name = raw[1:].decode()
     except (ValueError, binascii.Error):
         raise InvalidArgument(
-            "page_token must be the next_page_token of the page before, unchanged", field="page_token"
+            "page_token must be the unchanged next_page_token of the previous page", field="page_token"
         ) from None
     _check_path(name.removesuffix("/"), "page_token", PAGE_TOKEN_BYTES_MAX)
     return name
@@ -103,22 +103,21 @@ def decode_page_token(token: str) -> str:
 def _check_path(path: str, field: str, bytes_max: int) -> None:
     framed = f"/{path}/"
     if len(path) <= bytes_max and path.isascii() and path.isprintable() and "//" not in framed and "/." not in framed:
-        return  # as nearly all
+        return  # the fast path
     length = len(path.encode("utf-8", "surrogatepass"))
     if length > bytes_max:
         raise InvalidArgument(f"{field} has {length} bytes; at most {bytes_max} are allowed", field=field)
     if any(character < " " or character == "\x7f" for character in path):
-        raise InvalidArgument(f"{field} must not hold control characters", field=field)
+        raise InvalidArgument(f"{field} must not contain control characters", field=field)
     segments = path.split("/")
     if "" in segments:
-        raise InvalidArgument(f"{field} must not begin or end with '/' or hold '//'", field=field)
+        raise InvalidArgument(f"{field} must not begin or end with '/' or contain '//'", field=field)
     if "." in segments or ".." in segments:
-        raise InvalidArgument(f"{field} must not hold the segments '.' or '..'", field=field)
+        raise InvalidArgument(f"{field} must not contain the segments '.' or '..'", field=field)
 
 
 def misfit(error: msgspec.ValidationError) -> str:
-    """Why a request is not as declared, by types and members. The one text of msgspec's that quotes a value is said in
-    other words."""
+    """Describe a validation error without quoting any value. msgspec quotes one only for an invalid enum value."""
     text = str(error)
     quotes = text.startswith("Invalid enum value")
-    return f"Expected a value that the documentation names - at {text.rpartition(' - at ')[2]}" if quotes else text
+    return f"Expected one of the documented values - at {text.rpartition(' - at ')[2]}" if quotes else text

@@ -1,4 +1,4 @@
-"""holdfast.v1.AutopilotService: the leader's view of its members' health, and what it may do about it."""
+"""holdfast.v1.AutopilotService: the health of the cluster's members, and autopilot's configuration."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _SECONDS = fields.Duration("A duration in Go's form.", exact=True)
 
 
 class AutopilotService:
-    """`sys/storage/raft/autopilot`."""
+    """Translates calls to `sys/storage/raft/autopilot`."""
 
     def __init__(self, handle: Handle) -> None:
         self._handle = handle
@@ -53,7 +53,7 @@ def _text(duration: Duration) -> str:
 
 
 def _json(text: str) -> str:
-    """A duration as protobuf's JSON has it: in seconds alone."""
+    """Convert a duration to protobuf's JSON format, which uses only seconds."""
     return f"{_SECONDS.read(text, 'duration'):.9f}s"
 
 

@@ -1,4 +1,4 @@
-"""gRPC's messages on the wire: a byte for compression, four for the length, then the message."""
+"""gRPC's message framing: a compression flag byte, a four-byte length, then the message."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
 
 
 class MessageTooLarge(InvalidArgument):
-    """The code is gRPC's own for this; the reason is one that clients do not try again for."""
+    """Uses gRPC's usual code for an oversized message, with a reason that clients do not retry."""
 
     grpc_code = "RESOURCE_EXHAUSTED"
     http_status = 413
 
 
 class Frames:
-    """The messages of one call, as bytes. encoding: what `grpc-encoding` says, for those that are compressed."""
+    """Reads the messages of one call as bytes. encoding: the `grpc-encoding` header, for compressed messages."""
 
     def __init__(self, receive: Receive, encoding: str) -> None:
         self._receive = receive
@@ -36,20 +36,21 @@ class Frames:
         self._heard = False
 
     async def one(self) -> bytes:
-        """The message of a call that sends one. Raises InvalidArgument when there is none."""
+        """Return the single message of a call. Raises InvalidArgument if there is none."""
         message = await self._next()
         if message is None:
-            raise InvalidArgument("the call brought no message")
+            raise InvalidArgument("the call has no message")
         return message
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """All messages, until the client has sent its last one."""
+        """Yield messages until the client ends its stream."""
         while (message := await self._next()) is not None:
             yield message
 
     async def begun(self) -> None:
-        """Wait for the client's first message, though not for long. Some clients whose call is refused before they have
-        sent it tell of their failed sending, and not of the refusal."""
+        """Wait briefly for the client's first message. If a call is rejected before that is sent, some clients report a
+        failed send instead of the error.
+        """
         with contextlib.suppress(TimeoutError, HoldfastError):
             async with asyncio.timeout(FIRST_MESSAGE_S):
                 if not self._heard:
@@ -58,18 +59,18 @@ class Frames:
     async def _next(self) -> bytes | None:
         if not await self._hold(PREFIX_BYTES):
             if self._held:
-                raise InvalidArgument("the call ended within a message")
+                raise InvalidArgument("the call ended in the middle of a message")
             return None
         compressed, size = self._held[0], int.from_bytes(self._held[1:PREFIX_BYTES], "big")
         check_size(size)
         if not await self._hold(PREFIX_BYTES + size):
-            raise InvalidArgument("the call ended within a message")
+            raise InvalidArgument("the call ended in the middle of a message")
         message = bytes(memoryview(self._held)[PREFIX_BYTES : PREFIX_BYTES + size])
         del self._held[: PREFIX_BYTES + size]
         return inflated(message, self._encoding) if compressed else message
 
     async def _hold(self, size: int) -> bool:
-        """Whether so many bytes have come."""
+        """Receive until `size` bytes are buffered. Return False if the stream ends first."""
         while len(self._held) < size and not self._ended:
             event = await self._receive()
             self._heard = True
@@ -79,13 +80,14 @@ class Frames:
 
 
 def frame(*parts: bytes) -> bytes:
-    """A message as it is sent. parts: of it, encoded."""
+    """Frame a message, which is given as encoded parts."""
     return b"".join((b"\0", sum(map(len, parts)).to_bytes(4, "big"), *parts))
 
 
 class Encoded:
-    """A message that is encoded already, in parts: parsing a large one to encode it again would take the event loop
-    seconds."""
+    """A message that is already encoded, in parts. Parsing and re-encoding a large one would block the event loop for
+    seconds.
+    """
 
     __slots__ = ("parts",)
 
@@ -94,21 +96,21 @@ class Encoded:
 
 
 def check_size(size: int, bytes_max: int = RECEIVED_BYTES_MAX) -> None:
-    """Raises MessageTooLarge."""
+    """Raise MessageTooLarge if `size` exceeds the limit."""
     if size > bytes_max:
-        raise MessageTooLarge(f"the message is larger than {bytes_max} bytes: send less at once")
+        raise MessageTooLarge(f"the message is larger than {bytes_max} bytes: send a smaller message")
 
 
 def inflated(message: bytes, encoding: str) -> bytes:
-    """A message that was compressed with gzip or deflate, never more than the largest one taken in."""
+    """Decompress a gzip or deflate message, up to RECEIVED_BYTES_MAX."""
     if encoding not in ("gzip", "deflate"):
-        raise Unimplemented("messages are taken in plain, or compressed with gzip or deflate")
+        raise Unimplemented("a message must be uncompressed, or compressed with gzip or deflate")
     inflate = zlib.decompressobj(_GZIP_OR_ZLIB)
     try:
         plain = inflate.decompress(message, RECEIVED_BYTES_MAX + 1)
     except zlib.error:
-        raise InvalidArgument("the message is compressed, and damaged") from None
+        raise InvalidArgument("the compressed message is corrupt") from None
     check_size(len(plain))
     if not inflate.eof:
-        raise InvalidArgument("the message is compressed, and damaged")
+        raise InvalidArgument("the compressed message is corrupt")
     return plain

@@ -1,5 +1,4 @@
-"""gRPC over ASGI: finds the method, reads its message, lets the call through the interceptor, and sends what comes of
-it."""
+"""gRPC over ASGI: finds the method, reads its message, runs the call in the interceptor, and sends the result."""
 
 from __future__ import annotations
 
@@ -23,10 +22,10 @@ from holdfast.gateways.grpc.metadata import call_of
 from holdfast.gateways.grpc.rpc import Rpc
 from holdfast.proto.errors import DOMAIN, HoldfastError, InvalidArgument, Unimplemented
 
-# The one translation from Holdfast's error tree to gRPC statuses with google.rpc details, as HTTP/2 headers.
+# Translates Holdfast's errors to gRPC statuses with google.rpc details, as HTTP/2 headers.
 
 MESSAGE_CHARS_MAX = 2000
-"""A status travels in HTTP/2 headers, which clients bound; longer messages are cut."""
+"""Longer error messages are truncated, because clients limit the size of HTTP/2 headers."""
 
 _PLAIN = "".join(chr(code) for code in range(0x20, 0x7F) if chr(code) != "%")
 
@@ -34,7 +33,7 @@ Headers = list[tuple[bytes, bytes]]
 
 
 def status_of(error: HoldfastError) -> status_pb2.Status:
-    """The status of an error: its code, its message, ErrorInfo, and RetryInfo and BadRequest where they apply."""
+    """Return the status for an error: code, message, ErrorInfo, and RetryInfo and BadRequest where they apply."""
     message = error.message[:MESSAGE_CHARS_MAX]
     details: list[Message] = [
         error_details_pb2.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=error.details),
@@ -51,7 +50,7 @@ def status_of(error: HoldfastError) -> status_pb2.Status:
 
 
 def status_headers(error: HoldfastError) -> Headers:
-    """The headers that end a call with an error."""
+    """Return the headers that end a call with an error."""
     status = status_of(error)
     return [
         (b"grpc-status", str(status.code).encode()),
@@ -72,26 +71,26 @@ _START: Event = {"type": "http.response.start", "status": 200, "headers": [_TYPE
 
 
 class GrpcGateway:
-    """An ASGI application. methods: by path, as in /holdfast.v1.KvService/Get."""
+    """The ASGI application for gRPC. methods: by path, such as /holdfast.v1.KvService/Get."""
 
     def __init__(self, interceptor: Interceptor, methods: Mapping[str, Rpc]) -> None:
         self._interceptor = interceptor
         self._methods = methods
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one call."""
+        """Serve one call."""
         rpc = self._methods.get(scope["path"])
         try:
             if rpc is None:
                 await Frames(receive, "").begun()
-                raise Unimplemented("this node serves no such method; is the client newer than the node?")
+                raise Unimplemented("this node does not implement the method; the client may be newer than the node")
             if rpc.entry.stream_s is not None:
                 await self._stream(rpc, scope, receive, send)
                 return
             message = await self._message(rpc, scope, receive)
             reply = await self._interceptor.serve(rpc.entry, call_of, scope, rpc.handle, message)
             body = frame(*reply.parts) if type(reply) is Encoded else frame(reply.SerializeToString())
-            del reply  # which may take as much again while the client reads
+            del reply  # free its memory while the client reads the body
             self._interceptor.outflow.check(len(body))
         except HoldfastError as error:
             await send({"type": "http.response.start", "status": 200, "headers": [_TYPE, *status_headers(error)]})
@@ -100,7 +99,7 @@ class GrpcGateway:
         await self._interceptor.outflow.send(send, len(body), _START, {"type": "http.response.body", "body": body}, _OK)
 
     async def _stream(self, rpc: Rpc, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer a call that streams. An error before the first answer is raised, a later one sent as its end."""
+        """Serve a streaming call. An error before the first response is raised; a later one goes in the trailers."""
         started = False
         frames = Frames(receive, _encoding(scope)) if rpc.client_streams else None
         message: Any = await self._message(rpc, scope, receive) if frames is None else _parsed(rpc, frames)
@@ -113,7 +112,7 @@ class GrpcGateway:
                     started = True
                     await send(_START)
                 await in_step(send(body))
-            except OSError:  # the client is gone, and this call is about to be cancelled
+            except OSError:  # the client disconnected, and this call is about to be cancelled
                 raise asyncio.CancelledError from None
 
         async def handle(message: Any, call: Call) -> None:
@@ -140,7 +139,7 @@ class GrpcGateway:
         await send(end)
 
     async def _message(self, rpc: Rpc, scope: Scope, receive: Receive) -> Message:
-        """The message of a call that sends one: nearly always all of it is there at once."""
+        """Receive and parse the single message of a call. It nearly always arrives in one event."""
         event = await receive()
         body: bytes = event.get("body", b"")
         if len(body) >= PREFIX_BYTES and body[0] == 0 and len(body) == PREFIX_BYTES + int.from_bytes(body[1:5], "big"):
@@ -161,7 +160,9 @@ def _parse(rpc: Rpc, data: bytes) -> Message:
     try:
         return rpc.parse(data)
     except DecodeError:
-        raise InvalidArgument("the message is none of this method; is the client newer than the node?") from None
+        raise InvalidArgument(
+            "the message cannot be decoded for this method; the client may be newer than the node"
+        ) from None
 
 
 async def _parsed(rpc: Rpc, frames: Frames) -> AsyncIterator[Message]:

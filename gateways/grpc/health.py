@@ -1,4 +1,4 @@
-"""grpc.health.v1, kept in step with the node: every service is SERVING while the node is active or standby."""
+"""grpc.health.v1: every service is SERVING while the node is active or standby."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -21,18 +21,17 @@ from holdfast.proto.errors import NotFound, Overloaded
 SERVICE = pb.DESCRIPTOR.services_by_name["Health"]
 
 REFRESH_INTERVAL_S = 0.5
-"""How often the state is looked at for changes that nobody announces."""
+"""How often the state is polled, for changes that trigger no `refresh`."""
 
 _Status = pb.HealthCheckResponse
 _METHODS: Any = SERVICE.methods_by_name
-_Listed: Callable[..., Message] = GetMessageClass(_METHODS["List"].output_type)  # the stubs do not know it
+_Listed: Callable[..., Message] = GetMessageClass(_METHODS["List"].output_type)  # missing from the type stubs
 
 
 class GrpcHealth:
-    """services: their full names. state: the node's, as health.state_of says it. watches_max: how many may be told of
-    its changes at the same time.
+    """The gRPC health service. Call `refresh` after a change of state; polling detects other changes.
 
-    `refresh` is called by whoever knows of a change; a slow loop sees what nobody announces.
+    services: full service names. state: returns the result of `health.state_of`. watches_max: the limit on watches.
     """
 
     def __init__(
@@ -48,12 +47,12 @@ class GrpcHealth:
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Show the current state, then follow it."""
+        """Publish the current state and start following it."""
         self._show(serving=self._serves())
         self._task = asyncio.create_task(self._follow(), name="health")
 
     async def stop(self) -> None:
-        """NOT_SERVING from here on, so that load balancers look elsewhere."""
+        """Report NOT_SERVING from now on, so that load balancers use other nodes."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -61,7 +60,7 @@ class GrpcHealth:
         self._show(serving=False)
 
     def refresh(self) -> None:
-        """Look at the state now. Does not block."""
+        """Trigger a check of the state. Does not block."""
         self._look.set()
 
     async def _follow(self) -> None:
@@ -87,7 +86,7 @@ class GrpcHealth:
     @probe
     async def Check(self, message: pb.HealthCheckRequest, call: Call) -> pb.HealthCheckResponse:
         if message.service not in self._services:
-            raise NotFound("this node serves no such service")
+            raise NotFound("this node does not implement the service")
         return _Status(status=self._shown)
 
     @probe
@@ -97,7 +96,7 @@ class GrpcHealth:
     @streaming_rpc(lasts_s=math.inf, counted=False)
     async def Watch(self, message: pb.HealthCheckRequest, call: Call) -> AsyncIterator[pb.HealthCheckResponse]:
         if self._watches >= self._watches_max:
-            raise Overloaded(f"{self._watches_max} watches of this node's health are open: use Check")
+            raise Overloaded(f"{self._watches_max} health watches are already open on this node: use Check")
         known = message.service in self._services
         self._watches += 1
         try:

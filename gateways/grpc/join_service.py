@@ -1,4 +1,4 @@
-"""holdfast.v1.JoinService: a new machine comes with a join token and leaves as a node."""
+"""holdfast.v1.JoinService: a new node redeems a join token for its certificate and membership."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from holdfast.proto.v1 import join_pb2 as pb
 
 
 class JoinService:
-    """api_ca: the CA that signed the API port's certificate; None when it is not at hand."""
+    """Serves joins. api_ca: the CA that signed the API port's certificate; None if it is not available."""
 
     def __init__(self, handle: Handle, api_ca: x509.Certificate | None) -> None:
         self._handle = handle
@@ -26,7 +26,9 @@ class JoinService:
     @rpc
     async def CaCertificate(self, message: pb.CaCertificateRequest, call: Call) -> pb.CaCertificateResponse:
         if self._api_ca is None:
-            raise FailedPrecondition("the CA of this node's API port is not at hand: no token can name it")
+            raise FailedPrecondition(
+                "a join token cannot be created: the CA certificate of this node's API port is not available"
+            )
         return pb.CaCertificateResponse(certificate=self._api_ca.public_bytes(Encoding.PEM))
 
     @rpc

@@ -19,7 +19,7 @@ _REKEY, _VERIFY, _ROOT = "sys/rekey/init", "sys/rekey/verify", "sys/generate-roo
 
 
 class KeysService:
-    """`sys/rekey`, `sys/generate-root`, `sys/rotate` and `sys/key-status`."""
+    """Translates calls to `sys/rekey`, `sys/generate-root`, `sys/rotate` and `sys/key-status`."""
 
     def __init__(self, handle: Handle) -> None:
         self._handle = handle

@@ -1,4 +1,4 @@
-"""Vault's JSON forms of KV version 2 and the messages of holdfast.v1, each from the other."""
+"""Converts between the JSON of KV version 2 and the messages of holdfast.v1."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from holdfast.gateways.common.validation import check_folder, check_mount, check
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.proto.v1 import kv_pb2 as pb
 
-# KvService.Watch and core's watches: the request and the messages of one in the form of the other.
+# Conversions between KvService.Watch and core's watches.
 
 HEARTBEAT_S_MIN, HEARTBEAT_S_DEFAULT, HEARTBEAT_S_MAX = 1.0, 10.0, 60.0
 
@@ -34,10 +34,10 @@ _KINDS = {
 
 
 def requests(message: pb.WatchRequest, call: Call) -> Sequence[Request]:
-    """What a caller must be allowed to ask for to watch what it names. Raises InvalidArgument."""
+    """Return the reads and lists that the caller must be authorized for to watch. Raises InvalidArgument."""
     count = len(message.paths) + len(message.folders)
     if not 1 <= count <= WATCHED_MAX:
-        raise InvalidArgument(f"a watch is of 1 to {WATCHED_MAX} paths and folders, not of {count}", field="paths")
+        raise InvalidArgument(f"a watch must have 1 to {WATCHED_MAX} paths and folders, not {count}", field="paths")
     mount = check_mount(message.mount)
     reads = [(Operation.READ, f"{mount}/data/{check_path(path)}") for path in message.paths]
     lists = [
@@ -47,19 +47,19 @@ def requests(message: pb.WatchRequest, call: Call) -> Sequence[Request]:
 
 
 def heartbeat_s(message: pb.WatchRequest) -> float:
-    """How often the caller wants a heartbeat, in seconds. Raises InvalidArgument."""
+    """Return the requested heartbeat interval in seconds. Raises InvalidArgument."""
     if not message.HasField("heartbeat"):
         return HEARTBEAT_S_DEFAULT
     wanted = message.heartbeat.seconds + message.heartbeat.nanos / 1e9
     if not HEARTBEAT_S_MIN <= wanted <= HEARTBEAT_S_MAX:
         raise InvalidArgument(
-            f"a heartbeat comes every {HEARTBEAT_S_MIN:.0f} to {HEARTBEAT_S_MAX:.0f} seconds", field="heartbeat"
+            f"the heartbeat interval must be {HEARTBEAT_S_MIN:.0f} to {HEARTBEAT_S_MAX:.0f} seconds", field="heartbeat"
         )
     return wanted
 
 
 def response(message: Message) -> pb.WatchResponse:
-    """An event of a watch, for its caller."""
+    """Convert a watch event to its message."""
     sent = pb.WatchResponse(revision=message.revision)
     if isinstance(message, Changed):
         change: SecretChange = message.what
@@ -87,7 +87,7 @@ _UNIT_NS = {
 
 
 def version_metadata(fields: Mapping[str, Any]) -> pb.VersionMetadata:
-    """A version's metadata."""
+    """Convert the metadata of a version."""
     return pb.VersionMetadata(
         version=fields["version"],
         created_time=timestamp(fields["created_time"]),
@@ -97,7 +97,7 @@ def version_metadata(fields: Mapping[str, Any]) -> pb.VersionMetadata:
 
 
 def secret(fields: Mapping[str, Any], derived: dict[Any, Any] | None = None) -> pb.GetResponse:
-    """A version with its data, which is empty when the version is deleted or destroyed. derived: see Response."""
+    """Convert a version. Its data is empty if it is deleted or destroyed. derived: `Response.derived`."""
     message = pb.GetResponse.FromString(_without_data(fields, derived))
     if (data := fields.get("data")) is not None:
         message.data = _text(data)
@@ -105,15 +105,14 @@ def secret(fields: Mapping[str, Any], derived: dict[Any, Any] | None = None) -> 
 
 
 def secret_in_batch(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> Sequence[bytes]:
-    """As `secret`, as one of the results of a BatchGetResponse: parts of that, encoded. A hundred messages that are put
-    into another one cost five times as much."""
+    """Return one result of a BatchGetResponse as encoded parts, which costs a fifth of building nested messages."""
     data, rest = fields.get("data"), _without_data(fields, derived)
     text = b"" if data is None else _text(data)
     return _before(len(text), len(rest)), text, rest
 
 
 def failure_in_batch(error: HoldfastError) -> bytes:
-    """As `secret_in_batch`, for one that is refused."""
+    """Return a failed result of a BatchGetResponse, encoded."""
     failure = pb.BatchGetResponse.Failure(reason=error.reason, message=error.message)
     return pb.BatchGetResponse(results=[pb.BatchGetResponse.Result(error=failure)]).SerializeToString()
 
@@ -123,7 +122,7 @@ def _text(data: Any) -> bytes:
 
 
 def _without_data(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> bytes:
-    """A GetResponse but for its first field, encoded."""
+    """Return an encoded GetResponse without its first field, `data`."""
     known: bytes | None = None if derived is None else derived.get(pb.GetResponse)
     if known is None:
         made = pb.GetResponse(
@@ -138,8 +137,11 @@ def _without_data(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> 
 
 @lru_cache(maxsize=1024)
 def _before(data: int, rest: int) -> bytes:
-    """What stands in a BatchGetResponse before the data of a secret, by how many bytes that and the rest of it have:
-    the tags and the lengths of `results`, `secret` and `data`, each of which is the first field of its message."""
+    """Return the bytes that precede a secret's data in a BatchGetResponse: the tags and lengths of `results`, `secret`
+    and `data`, each the first field of its message.
+
+    data, rest: the sizes of the secret's data and of its other fields.
+    """
     start = b"\n" + _varint(data) if data else b""
     for _ in range(2):
         start = b"\n" + _varint(len(start) + data + rest) + start
@@ -151,7 +153,7 @@ def _varint(number: int) -> bytes:
 
 
 def metadata(fields: Mapping[str, Any]) -> pb.ReadMetadataResponse:
-    """The metadata of a secret and of all its versions."""
+    """Convert the metadata of a secret and of all its versions."""
     numbered = sorted((int(number), version) for number, version in fields["versions"].items())
     return pb.ReadMetadataResponse(
         current_version=fields["current_version"],
@@ -167,7 +169,7 @@ def metadata(fields: Mapping[str, Any]) -> pb.ReadMetadataResponse:
 
 
 def metadata_fields(message: pb.WriteMetadataRequest) -> dict[str, Any]:
-    """The members of a metadata write: only what the message sets."""
+    """Return the parameters of a metadata write: only the fields that the message sets."""
     fields: dict[str, Any] = {}
     if message.HasField("max_versions"):
         fields["max_versions"] = message.max_versions
@@ -181,20 +183,20 @@ def metadata_fields(message: pb.WriteMetadataRequest) -> dict[str, Any]:
 
 
 def timestamp(text: str) -> Timestamp | None:
-    """A time in RFC 3339 with up to nanoseconds; None for the empty string."""
+    """Parse an RFC 3339 time with up to nanoseconds; None for the empty string."""
     if not text:
         return None
     match = _RFC3339.fullmatch(text)
     if match is None:
-        raise HoldfastError("an engine answered with a time that is not RFC 3339 in UTC")
+        raise HoldfastError("an engine returned a time that is not RFC 3339 in UTC")
     seconds = int(datetime.fromisoformat(f"{match[1]}+00:00").timestamp())
     return Timestamp(seconds=seconds, nanos=int((match[2] or "").ljust(9, "0") or 0))
 
 
 def duration(text: str) -> Duration:
-    """A duration as Go writes it: 0s, 3h25m19s, 1.5s."""
+    """Parse a Go duration, such as 0s, 3h25m19s or 1.5s."""
     parts = _GO_PART.findall(text)
     if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise HoldfastError("an engine answered with a duration of unknown form")
+        raise HoldfastError("an engine returned a duration in an unknown format")
     total_ns = sum(round(float(number) * _UNIT_NS[unit]) for number, unit in parts)
     return Duration(seconds=total_ns // 1_000_000_000, nanos=total_ns % 1_000_000_000)

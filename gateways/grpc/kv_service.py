@@ -1,4 +1,4 @@
-"""holdfast.v1.KvService: the typed face of the KV engine. Each method is one request to core in Vault's form."""
+"""holdfast.v1.KvService: the typed API of the KV engine. Each method is one core request with Vault's paths."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class KvService:
         self._watches = watches
 
     async def _ask(self, call: Call, operation: Operation, path: str, data: dict[str, Any] | None = None) -> Response:
-        """Core's answer, of a path of versioned secrets only: in another mount the same path is something else."""
+        """Send a request that requires a KV version 2 mount, because the path means something else in other mounts."""
         return await self._handle(request_of(call, operation, path, data, needs=VERSIONED_SECRETS))
 
     @rpc
@@ -72,12 +72,12 @@ class KvService:
         data: dict[str, Any] = {"data": secret}
         if message.HasField("cas"):
             if message.cas > CAS_MAX:
-                raise InvalidArgument("cas is not a version", field="cas")
+                raise InvalidArgument("cas is not a valid version number", field="cas")
             data["options"] = {"cas": message.cas}
         try:
             return _members(await self._ask(call, operation, path, data))
         except InvalidArgument as error:
-            if error.field == "options.cas":  # the engine's name of what is `cas` in the message
+            if error.field == "options.cas":  # the message calls this field `cas`
                 error.field = "cas"
             raise
 
@@ -93,7 +93,7 @@ class KvService:
     async def BatchGet(self, message: pb.BatchGetRequest, call: Call) -> Encoded:
         if len(message.requests) > BATCH_GET_MAX:
             raise InvalidArgument(
-                f"requests has {len(message.requests)} members; at most {BATCH_GET_MAX} are allowed", field="requests"
+                f"requests has {len(message.requests)} items; at most {BATCH_GET_MAX} are allowed", field="requests"
             )
         like = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
         asked = [_asked(item, like) for item in message.requests]
@@ -177,7 +177,7 @@ class KvService:
 
 
 def _path(mount: str, kind: str, path: str) -> str:
-    """The logical path of a secret; `kind` is the engine's folder, such as "data"."""
+    """Return the logical path of a secret. kind: the engine's prefix, such as "data"."""
     return f"{check_mount(mount)}/{kind}/{check_path(path)}"
 
 

@@ -1,4 +1,4 @@
-"""holdfast.v1.LogicalService: any engine by path."""
+"""holdfast.v1.LogicalService: generic access to any path."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _OPERATIONS = {
 
 
 class LogicalService:
-    """Hands requests to core as they are."""
+    """Passes requests to core unchanged."""
 
     def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
         self._handle = handle
@@ -58,7 +58,7 @@ class LogicalService:
 
 
 def _data(response: Response) -> bytes:
-    """The members of an answer as JSON. What is no JSON object stands in one, as text or else in base64."""
+    """Encode a response's data as JSON. A raw body is embedded in an object, as a string or in base64."""
     if (raw := response.raw) is None:
         data = response.stored_data or response.data
         return b"" if data is None else encode_data(data)

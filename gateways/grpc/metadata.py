@@ -39,9 +39,9 @@ _UNIT_S = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 
 
 def call_of(scope: Scope, call_id: str) -> Call:
-    """The call that a request's scope describes.
+    """Parse the metadata of a call.
 
-    Raises InvalidArgument naming the metadata key at fault, never quoting its value.
+    Raises InvalidArgument, which names the metadata key and never quotes its value.
     """
     values = _known(scope["headers"])
     tls = scope["extensions"].get("tls")
@@ -57,7 +57,7 @@ def call_of(scope: Scope, call_id: str) -> Call:
 
 
 def _with(call: Call, values: Mapping[str, str]) -> Call:
-    """The call with what most calls do not bring."""
+    """Add the optional metadata, which most calls lack."""
     return msgspec.structs.replace(
         call,
         request_id=request_id_of(
@@ -87,14 +87,16 @@ def _remaining(text: str | None) -> float | None:
         return None
     match = _TIMEOUT_FORM.fullmatch(text)
     if match is None:
-        raise InvalidArgument("the deadline has no form of gRPC", field=TIMEOUT)
+        raise InvalidArgument("grpc-timeout is not a valid gRPC timeout", field=TIMEOUT)
     return int(match[1]) * _UNIT_S[match[2]]
 
 
 def _namespace(values: Mapping[str, str]) -> str:
-    """Its form is checked where it is looked up; here that it is one."""
+    """Return the namespace, and check that the two headers agree. Core validates its syntax."""
     given = values.get(NAMESPACE, "")
     vaults = values.get(VAULT_NAMESPACE, given)
     if given and given.strip("/") != vaults.strip("/"):
-        raise InvalidArgument(f"{NAMESPACE} and {VAULT_NAMESPACE} name two namespaces: send one", field=NAMESPACE)
+        raise InvalidArgument(
+            f"{NAMESPACE} and {VAULT_NAMESPACE} name different namespaces: send only one", field=NAMESPACE
+        )
     return vaults

@@ -1,4 +1,4 @@
-"""For services whose methods are paths of `sys/`: a request of a message's members, a message of an answer's."""
+"""Helpers for services whose methods map to `sys/` paths. They convert between messages and core requests."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def ask(
     data: Mapping[str, Any] | None = None,
     **names: str,
 ) -> dict[str, Any]:
-    """The members of a path's answer. names: what the message calls members of the path; refusals name those."""
+    """Send a request and return the response's data. names: the message's names of parameters, for errors."""
     request = request_of(call, operation, path, dict(data or {}))
     request = msgspec.structs.replace(request, request_id=None, consistency=Consistency.LINEARIZABLE)
     try:
@@ -37,5 +37,5 @@ async def ask(
 
 
 def filled(kind: type[M], data: Mapping[str, Any], **names: str) -> M:
-    """A message with the members of an answer that it has fields for. names: what it calls some of them."""
+    """Build a message from the response fields that it has. names: the message's names of response fields."""
     return ParseDict({names.get(name, name): value for name, value in data.items()}, kind(), ignore_unknown_fields=True)

@@ -1,4 +1,4 @@
-"""holdfast.v1.RaftService: the cluster's membership, as the leader sees and changes it."""
+"""holdfast.v1.RaftService: lists and changes the cluster's membership."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _PEER = {name: f"peer.{name}" for name in ("node_id", "cluster_address", "api_ad
 
 
 class RaftService:
-    """`sys/storage/raft`."""
+    """Translates calls to `sys/storage/raft`."""
 
     def __init__(self, handle: Handle) -> None:
         self._handle = handle

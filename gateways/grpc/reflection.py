@@ -1,7 +1,7 @@
-"""Server reflection, v1 and v1alpha: which services a node has, and their descriptors.
+"""gRPC server reflection, v1 and v1alpha.
 
-grpcio-reflection has the messages, but finds no methods, and speaks v1alpha only. The two versions differ in
-nothing but the name of their package.
+grpcio-reflection provides the messages, but cannot look up methods and supports only v1alpha. The two versions differ
+only in their package name.
 """
 # ruff: noqa: N802 - method names are the protocol's
 
@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 class Reflection:
-    """services: the full names of what is served beside reflection itself."""
+    """The reflection service. services: the full names of all other services."""
 
     def __init__(self, services: Iterable[str]) -> None:
         self._pools = (Default(), _pool_of_v1())
@@ -37,7 +37,7 @@ class Reflection:
 
     @property
     def methods(self) -> Mapping[str, Rpc]:
-        """Both versions."""
+        """The methods of both versions, by path."""
         alpha = methods_of(_ALPHA, self)
         return {**alpha, **{path.replace(_ALPHA.full_name, self._v1.full_name): rpc for path, rpc in alpha.items()}}
 
@@ -70,13 +70,13 @@ class Reflection:
                 answer.all_extension_numbers_response.base_type_name = name
                 answer.all_extension_numbers_response.extension_number.extend(sorted(numbers))
             else:
-                _fail(answer, code_pb2.INVALID_ARGUMENT, "the request asks for nothing")
+                _fail(answer, code_pb2.INVALID_ARGUMENT, "the reflection request is empty")
         except KeyError:
-            _fail(answer, code_pb2.NOT_FOUND, "this node knows nothing of that name")
+            _fail(answer, code_pb2.NOT_FOUND, "this node has no file or symbol with that name")
         return answer
 
     def _find(self, look: Callable[[Any], T]) -> T:
-        """Raises KeyError when no pool has it."""
+        """Look a symbol up in both descriptor pools. Raises KeyError if neither has it."""
         try:
             return look(self._pools[0])
         except KeyError:
@@ -84,7 +84,7 @@ class Reflection:
 
 
 def _file_of(pool: Any, name: str) -> FileDescriptor:
-    """The file of a message, an enum, a service, or of a member of one."""
+    """Return the file that defines a message, enum, service, method or field."""
     finders: tuple[Callable[[], Any], ...] = (
         lambda: pool.FindFileContainingSymbol(name),
         lambda: pool.FindMethodByName(name).containing_service.file,
@@ -105,7 +105,7 @@ def _extended(pool: Any, asked: pb.ExtensionRequest) -> FileDescriptor:
 
 
 def _add(answer: pb.ServerReflectionResponse, file: FileDescriptor) -> None:
-    """A file and all that it imports, itself first."""
+    """Add a file to the response, followed by its transitive imports."""
     files = {file.name: file}
     waiting = [file]
     while waiting:

@@ -1,4 +1,4 @@
-"""holdfast.v1.ReplicaService: what this node's copy of the state amounts to."""
+"""holdfast.v1.ReplicaService: digests of this node's copy of the state."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from holdfast.proto.v1 import replica_pb2 as pb
 
 
 class ReplicaService:
-    """Digests of ciphertext, to compare replicas with; like the seal's status they need no token."""
+    """Returns digests of ciphertext for comparing replicas. Like the seal status, they require no token."""
 
     def __init__(self, consensus: Consensus) -> None:
         self._consensus = consensus

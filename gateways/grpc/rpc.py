@@ -1,7 +1,7 @@
-"""How the methods of a service are marked, and how a gateway finds them by their path.
+"""The decorators that mark the methods of a service, and the table of methods by path.
 
-A method with one answer is `async def Name(self, message, call) -> reply`; one that streams its answers is an async
-generator of them; where the client streams, `message` is an async iterator.
+A unary method is `async def Name(self, message, call) -> reply`. A server-streaming method is an async generator. For a
+client-streaming method, `message` is an async iterator.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _MARK = "holdfast_entry"
 
 
 class Rpc(msgspec.Struct, frozen=True, kw_only=True):
-    """A method as it is served. parse: a message from its bytes. bytes_max: of a message."""
+    """A served method. parse: decodes a request message. bytes_max: the size limit of a message."""
 
     entry: Entry
     parse: Callable[[bytes], Message]
@@ -33,23 +33,26 @@ class Rpc(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def rpc(handler: F) -> F:
-    """Mark a method of a service."""
+    """Mark a unary method of a service."""
     return _marked(handler)
 
 
 def probe(handler: F) -> F:
-    """As `rpc`, for calls that must get through to a full node: its state, and what an operator needs to help it."""
+    """Mark a method that must reach an overloaded node: a status query, or unsealing."""
     return _marked(handler, counted=False)
 
 
 def wrapping_rpc(handler: F) -> F:
-    """As `rpc`, for calls whose answer can be kept wrapped. The others refuse to answer in the clear what was to be."""
+    """Mark a method that supports response wrapping. Other methods reject a request for wrapping."""
     return _marked(handler, wraps=True)
 
 
 def streaming_rpc(*, lasts_s: float, counted: bool = True) -> Callable[[F], F]:
-    """As `rpc`, for methods that stream. lasts_s: how long a call may last; math.inf while the client stays. counted:
-    whether the cap on streams applies; not to what has one of its own."""
+    """Mark a streaming method.
+
+    lasts_s: its maximum duration; math.inf for no limit. counted: whether the limit on streams applies; False for a
+        method with its own limit.
+    """
     return lambda handler: _marked(handler, stream_s=lasts_s, counted=counted)
 
 
@@ -59,13 +62,15 @@ def _marked(handler: F, **options: Any) -> F:
 
 
 def entry_of(handler: Callable[..., Any]) -> Entry:
-    """What a method was marked with."""
+    """Return the entry that a decorator attached to a method."""
     entry: Entry = getattr(handler, _MARK)
     return entry
 
 
 def methods_of(service: Any, servicer: object) -> Mapping[str, Rpc]:
-    """The methods of a service by HTTP path. service: its descriptor; each method must be there, and marked."""
+    """Return the methods of a service by HTTP path. service: its descriptor. The servicer must implement and mark each
+    method.
+    """
     return {f"/{service.full_name}/{method.name}": _method(method, servicer) for method in service.methods}
 
 
@@ -73,7 +78,9 @@ def _method(method: Any, servicer: object) -> Rpc:
     handle = getattr(servicer, method.name)
     entry = msgspec.structs.replace(entry_of(handle), name=f"{method.containing_service.name}/{method.name}")
     streams: bool = method.client_streaming or method.server_streaming
-    assert streams == (entry.stream_s is not None), f"{entry.name}: marked as something else than the protocol says"
+    assert streams == (entry.stream_s is not None), (
+        f"{entry.name}: its decorator does not match the protocol's definition"
+    )
     request_type = GetMessageClass(method.input_type)
     return Rpc(
         entry=entry,
@@ -86,7 +93,7 @@ def _method(method: Any, servicer: object) -> Rpc:
 
 
 def _has_list(message: Message) -> bool:
-    """Whether a message's type has a list or a map, at any depth. No request type is recursive."""
+    """Return whether a message type has a list or a map, at any depth. No request type is recursive."""
     fields = (getattr(message, field.name) for field in message.DESCRIPTOR.fields)
     return any(
         _has_list(field) if isinstance(field, Message) else not isinstance(field, str | bytes | int | float)

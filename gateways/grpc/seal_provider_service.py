@@ -1,4 +1,4 @@
-"""holdfast.v1.SealProviderService: the unseal providers, added and removed while the cluster runs."""
+"""holdfast.v1.SealProviderService: manages auto-unseal providers while the cluster runs."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _PATH = "sys/seal-provider"
 
 
 class SealProviderService:
-    """`sys/seal-provider`."""
+    """Translates calls to `sys/seal-provider`."""
 
     def __init__(self, handle: Handle) -> None:
         self._handle = handle

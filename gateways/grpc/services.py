@@ -1,4 +1,4 @@
-"""The gRPC services of a node, by name: what serves each is handed in by the composition root."""
+"""The table of a node's gRPC services. The composition root provides their implementations."""
 
 from __future__ import annotations
 
@@ -39,11 +39,11 @@ _SERVICES: Mapping[str, Any] = {
 }
 
 NAMES: Sequence[str] = [service.full_name for service in _SERVICES.values()]
-"""Their full names, as in "holdfast.v1.KvService"."""
+"""The full service names, such as "holdfast.v1.KvService"."""
 
 
 def methods(servicers: Mapping[str, object], grpc_health: health.GrpcHealth) -> Mapping[str, Rpc]:
-    """All methods by path, with those of health and reflection. servicers: one for each service, by its short name."""
+    """Return all methods by path, including health and reflection. servicers: one per service, by short name."""
     assert servicers.keys() == _SERVICES.keys(), "every service is served"
     found = {**methods_of(health.SERVICE, grpc_health), **Reflection((*NAMES, health.SERVICE.full_name)).methods}
     for name, servicer in servicers.items():

@@ -1,4 +1,4 @@
-"""holdfast.v1.SnapshotService: the state of the cluster as a file, and back."""
+"""holdfast.v1.SnapshotService: saves and restores snapshots of the cluster."""
 # ruff: noqa: N802 - method names are the protocol's
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from holdfast.proto.v1 import snapshot_pb2 as pb
 
 
 class SnapshotService:
-    """Save is served by the node that is asked, from its own state; restore by the leader."""
+    """The node that receives a save request serves it from its own state. The leader performs restores."""
 
     def __init__(self, handle: Handle, streams: SnapshotStreams) -> None:
         self._handle = handle
@@ -54,7 +54,7 @@ class SnapshotService:
     ) -> pb.RestoreSnapshotResponse:
         options = await anext(messages, None)
         if options is None or options.WhichOneof("part") != "options":
-            raise InvalidArgument("the first message of a restore has its options", field="options")
+            raise InvalidArgument("the first message of a restore must contain its options", field="options")
         request = request_of(call, Operation.UPDATE, SNAPSHOT_PATH)
         done = await self._streams.restore(request, _parts(messages), force=options.options.force)
         return filled(pb.RestoreSnapshotResponse, done.data or {})
@@ -66,13 +66,13 @@ class SnapshotService:
 
 
 async def _parts(messages: AsyncIterator[pb.RestoreSnapshotRequest]) -> AsyncIterator[bytes]:
-    """What the messages carry of the file. Raises InvalidArgument when it did not come whole."""
+    """Yield the uploaded chunks. Raises InvalidArgument if a chunk is missing or corrupt."""
     offset = 0
     async for message in messages:
         part = message.data
         if message.WhichOneof("part") != "data" or part.offset != offset:
-            raise InvalidArgument("a part of the snapshot is missing or out of order", field="offset")
+            raise InvalidArgument("a chunk of the snapshot is missing or out of order", field="offset")
         if part.check != check_of(part.offset, part.data):
-            raise InvalidArgument("a part of the snapshot was damaged on its way; try again", field="check")
+            raise InvalidArgument("a chunk of the snapshot was corrupted in transit; retry", field="check")
         offset += len(part.data)
         yield part.data

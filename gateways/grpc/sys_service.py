@@ -17,7 +17,7 @@ from holdfast.proto.v1 import sys_pb2 as pb
 
 
 class SysService:
-    """What an operator does to a node and to the cluster: paths directly below `sys/`."""
+    """Translates operator calls to the paths directly under `sys/`."""
 
     def __init__(self, handle: Handle) -> None:
         self._handle = handle

@@ -1,1 +1,1 @@
-"""Vault's HTTP API, `/v1/`: for its clients, its command and whoever has scripts for it."""
+"""Vault's HTTP API under `/v1/`, for Vault's client libraries, its CLI and existing scripts."""

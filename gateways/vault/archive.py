@@ -1,7 +1,8 @@
-"""A snapshot as Vault's clients expect one: a tar archive under gzip that ends with SHA256SUMS.sealed, by which they
-see that it is whole. Ours is inside, cut into members, since the length of a member stands before it.
+"""The snapshot format that Vault's clients expect: a gzipped tar archive whose last member, SHA256SUMS.sealed, shows
+that it is complete. Pure.
 
-`tar -xzOf FILE --exclude=SHA256SUMS.sealed` gives the file that `holdfast` saves and reads. Pure.
+Holdfast's snapshot is split into several members, because tar needs the size of a member in advance. `tar -xzOf FILE
+--exclude=SHA256SUMS.sealed` extracts the file that `holdfast` saves and restores.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ _BLOCK = tarfile.BLOCKSIZE
 _GZIP = 16 + zlib.MAX_WBITS
 _GZIP_BEGINS = b"\x1f\x8b"
 _PIECE_BYTES = 256 * 1024
-"""How much is unpacked at once."""
+"""How much is decompressed at a time."""
 
 
 class Packer:
-    """Makes an archive of the parts of a file. Nothing is compressed: what is encrypted does not get smaller."""
+    """Packs the chunks of a snapshot into an archive, without compression: encrypted data does not shrink."""
 
     def __init__(self) -> None:
         self._gzip = zlib.compressobj(level=0, wbits=_GZIP)
@@ -31,13 +32,13 @@ class Packer:
         self._count = 0
 
     def pack(self, part: bytes) -> bytes:
-        """The next part of the archive."""
+        """Add a chunk, and return the next bytes of the archive."""
         self._count += 1
         self._sha256.update(part)
         return self._member(f"{_PART}{self._count:08}", part)
 
     def end(self) -> bytes:
-        """The last part."""
+        """Return the last bytes of the archive."""
         last = self._member(_LAST, f"{self._sha256.hexdigest()}  holdfast.snapshot\n".encode())
         return last + self._gzip.compress(bytes(2 * _BLOCK)) + self._gzip.flush()
 
@@ -48,7 +49,7 @@ class Packer:
 
 
 class Unpacker:
-    """Gives the file back that is in an archive. Raises InvalidArgument for another archive, or a broken one."""
+    """Extracts the snapshot from an archive. Raises InvalidArgument for a foreign or corrupt archive."""
 
     def __init__(self) -> None:
         self._gzip = zlib.decompressobj(wbits=_GZIP)
@@ -59,7 +60,7 @@ class Unpacker:
         self._ended = False
 
     def unpack(self, part: bytes) -> Iterator[bytes]:
-        """What a part of the archive holds of the file. Nothing behind its end is looked at."""
+        """Yield the snapshot's bytes from the next part of the archive. Data after the archive's end is ignored."""
         while part and not self._ended:
             try:
                 plain = self._gzip.decompress(part, _PIECE_BYTES)
@@ -69,7 +70,7 @@ class Unpacker:
             yield from self._read(plain)
 
     def end(self) -> None:
-        """Raise unless the file was whole."""
+        """Raise InvalidArgument unless the snapshot is complete and its checksum matches."""
         if self._last is None or self._last.split()[:1] != [self._sha256.hexdigest().encode()]:
             raise _broken()
 
@@ -94,7 +95,7 @@ class Unpacker:
                     self._header = b""
 
     def _begin(self, header: bytes) -> None:
-        """Take the header of the next member."""
+        """Parse the header of the next member."""
         if not any(header):
             self._ended = True
             return
@@ -104,8 +105,8 @@ class Unpacker:
             raise _broken() from None
         if self._last is not None or not member.name.startswith((_PART, _LAST)):
             raise InvalidArgument(
-                "this archive holds no snapshot of Holdfast: one of Vault's own cannot be restored here; read its"
-                " secrets from Vault and write them"
+                "the archive contains no Holdfast snapshot: a Vault snapshot cannot be restored here; migrate"
+                " its secrets from a running Vault instead"
             )
         if member.name == _LAST:
             self._last = b""
@@ -115,7 +116,7 @@ class Unpacker:
 
 
 async def unpacked(parts: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """The file that was sent, whether it is in an archive or as `holdfast` saves it."""
+    """Yield the uploaded snapshot, whether it is in an archive or in the format that `holdfast` saves."""
     first = b""
     while len(first) < len(_GZIP_BEGINS) and (part := await anext(parts, b"")):
         first += part
@@ -134,4 +135,4 @@ async def unpacked(parts: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
 
 
 def _broken() -> InvalidArgument:
-    return InvalidArgument("the snapshot is not whole: save it again, or take an older one")
+    return InvalidArgument("the snapshot is incomplete or corrupt: save it again, or use an older one")

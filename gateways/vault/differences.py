@@ -1,4 +1,4 @@
-"""Where Holdfast is not Vault: what its clients get instead. Pure."""
+"""What Vault's clients get where Holdfast differs from Vault. Pure."""
 
 from __future__ import annotations
 
@@ -11,14 +11,15 @@ import msgspec
 from holdfast.core.request import Response
 
 API_VERSION = "1.16.0"
-"""The version of Vault whose API this is. Clients switch features by it, and know no version of Holdfast's own."""
+"""The Vault version that the API reports. Clients enable features by version, and do not know Holdfast's versions."""
 
 _NOT_SEMANTIC = re.compile(r"[^0-9A-Za-z.-]+")
 
 
 def version_text(version: str) -> str:
-    """A version of Holdfast as clients of Vault parse it: that of the API, and ours as what semantic versions call
-    build metadata, which is never compared."""
+    """Return the version for Vault's clients: API_VERSION, with Holdfast's version as SemVer build metadata, which
+    comparisons ignore.
+    """
     return f"{API_VERSION}+holdfast.{_NOT_SEMANTIC.sub('-', version)}"
 
 
@@ -26,7 +27,7 @@ _VERSIONED = frozenset(("sys/seal-status", "sys/unseal", "sys/health"))
 
 
 def as_vault_answers(path: str, data: dict[str, Any]) -> dict[str, Any]:
-    """The members of an answer as Vault has them, where it matters to clients."""
+    """Adapt the fields of a response that Vault's clients depend on."""
     if path in _VERSIONED and isinstance(data.get("version"), str):
         return {**data, "version": version_text(data["version"])}
     return data
@@ -37,8 +38,10 @@ _RENEWALS = ("auth/token/renew-self", "auth/token/renew")
 
 
 def with_token(path: str, response: Response, asked: Mapping[str, Any], own: str) -> Response:
-    """What is shown of a token with the token itself, which whoever asked has sent: `vault login` keeps what it finds
-    there. asked: the members of the request. own: the token that asked."""
+    """Add the token that the caller sent to a lookup or renewal response: `vault login` stores the token from there.
+
+    asked: the request's parameters. own: the caller's token.
+    """
     token = asked.get("token") or own
     if path.endswith(_LOOKUPS) and response.data is not None:
         return msgspec.structs.replace(response, data={"id": token, **response.data})
@@ -51,7 +54,7 @@ _INSTEAD = {"read": "get", "list": "list", "delete": "delete", "patch": "patch"}
 
 
 def versioned_path_hint(operation: str) -> str:
-    """What Vault says of a path below a mount with versions that lacks `data/` or the like."""
+    """Return Vault's warning for a KV version 2 path that lacks a prefix such as `data/`."""
     return (
         "Invalid path for a versioned K/V secrets engine. See the API docs for the appropriate API endpoints to use. If"
         f" using the Vault CLI, use 'vault kv {_INSTEAD.get(operation, 'put')}' for this operation."
@@ -59,44 +62,44 @@ def versioned_path_hint(operation: str) -> str:
 
 
 _ABSENT: Mapping[str, str] = {
-    "sys/config/auditing": "Holdfast's audit log holds no headers",
-    "sys/config/control-group": "how long a request waits stands in its policy, as the ttl of control_group",
-    "sys/config/cors": "Holdfast answers no requests of other origins: put a proxy before it that does",
-    "sys/config/reload": "send the node SIGHUP to have its certificates read again; the rest is read when it starts",
+    "sys/config/auditing": "Holdfast's audit log does not record headers",
+    "sys/config/control-group": "set how long a request waits for approval in its policy, as the ttl of control_group",
+    "sys/config/cors": "Holdfast does not support CORS: put a proxy that does in front of it",
+    "sys/config/reload": "send SIGHUP to the node to reload its certificates; other settings are read at startup",
     "sys/config/ui": "Holdfast has no web interface",
     "sys/experiments": "Holdfast has no experiments",
     "sys/generate-recovery-token": "Holdfast has no recovery mode: see `holdfastd recover`",
-    "sys/internal/counters": "Holdfast counts no clients: see sys/metrics",
-    "sys/internal/inspect": "there is nothing like it",
-    "sys/internal/ui/resultant-acl": "ask sys/capabilities-self, or sys/why-denied",
+    "sys/internal/counters": "Holdfast does not count clients: see sys/metrics",
+    "sys/internal/inspect": "Holdfast has no equivalent",
+    "sys/internal/ui/resultant-acl": "use sys/capabilities-self or sys/why-denied",
     "sys/license": "Holdfast needs no licence",
     "sys/managed-keys": "Holdfast has no managed keys",
-    "sys/mfa/method": "methods are set up at identity/mfa/method, for policies too",
-    "sys/monitor": "logs are not sent to clients: read the node's, and set how much it logs at sys/loggers",
-    "sys/plugins/pins": "plug-ins are named in each node's configuration, and are what is installed there",
-    "sys/plugins/reload": "plug-ins are loaded when a node starts: restart one after the other",
+    "sys/mfa/method": "configure MFA methods at identity/mfa/method, including those for policies",
+    "sys/monitor": "logs are not streamed to clients: read the node's log, and set its level at sys/loggers",
+    "sys/plugins/pins": "plug-ins are listed in each node's configuration, and run as installed there",
+    "sys/plugins/reload": "plug-ins are loaded at startup: do a rolling restart",
     "sys/plugins/runtimes": "plug-ins run in the node: there are no runtimes",
     "sys/policies/egp": "Holdfast has no Sentinel policies",
     "sys/policies/rgp": "Holdfast has no Sentinel policies",
-    "sys/pprof": "Holdfast has no profiles of Go: see sys/metrics",
-    "sys/raw": "there is no way to what is stored but by the paths of its engine",
-    "sys/rekey-recovery-key": "there are no recovery keys: the shares are for everything, see sys/rekey",
-    "sys/rekey/backup": "shares are not kept: whoever began the rekey has the only copy of its answer",
+    "sys/pprof": "Holdfast has no Go profiles: see sys/metrics",
+    "sys/raw": "raw storage access is not supported: use the paths of the engine",
+    "sys/rekey-recovery-key": "there are no recovery keys: the unseal key shares serve that purpose too; see sys/rekey",
+    "sys/rekey/backup": "key shares are not backed up: the operator who started the rekey has the only copy",
     "sys/rekey/recovery-key-backup": "there are no recovery keys, see sys/rekey",
     "sys/rotate/recovery": "there are no recovery keys, see sys/rotate/root",
     "sys/seal-backend-status": "see sys/seal-provider",
     "sys/sealwrap": "every value is encrypted once, by the barrier",
-    "sys/storage/raft/bootstrap": "nodes join by sys/storage/raft/join or a join token: see `holdfastd join`",
+    "sys/storage/raft/bootstrap": "nodes join through sys/storage/raft/join or with a join token: see `holdfastd join`",
     "sys/workflows": "Holdfast has no workflows",
-    "sys/wrapping/pubkey": "wrapping tokens are no JWTs: look one up at sys/wrapping/lookup",
+    "sys/wrapping/pubkey": "wrapping tokens are not JWTs: look one up at sys/wrapping/lookup",
 }
-"""What Vault or OpenBao serve below a path and Holdfast does not, with what to do instead."""
+"""The paths of Vault and OpenBao that Holdfast does not support, with the alternative."""
 
 
 def why_absent(path: str) -> str:
-    """Why nothing serves a path that Vault has; empty for one that it has not either."""
+    """Return why a path of Vault is unsupported; empty if the path is not a known one."""
     while path:
         if path in _ABSENT:
-            return f"nothing serves this path: {_ABSENT[path]}"
+            return f"this path is not supported: {_ABSENT[path]}"
         path = path.rpartition("/")[0]
     return ""

@@ -1,7 +1,6 @@
-"""Vault's HTTP API over ASGI: reads a request, lets it through the interceptor, has core serve it, answers as Vault
-does.
+"""Vault's HTTP API over ASGI: parses a request, passes it through the interceptor to core, and responds as Vault does.
 
-Every path is one of core's logical tree; nothing here knows an engine.
+All paths go to core's router; this module knows no engine.
 """
 
 from __future__ import annotations
@@ -56,16 +55,18 @@ HELP_PATH = "sys/internal/help/"
 MOUNTS_PATH = "sys/internal/ui/mounts/"
 
 _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader", "sys/init"))
-"""What must get through to a full node: its state, and what an operator needs to help it."""
+"""The paths that must reach an overloaded node: its status, and what an operator needs to initialize or unseal it."""
 
 
 _STRANGERS_BYTES_MAX = 8 * 1024
-"""The largest body for those, which take no token and no place among the counted: a share is far smaller."""
+"""The largest body for those paths, which need no token and bypass the request limit. A key share is far smaller."""
 
 
 class VaultGateway:
-    """An ASGI application for paths below `/v1/`. handle: core's. leader_address: where clients reach the node that
-    leads; empty when none is known or this node leads itself."""
+    """The ASGI application for paths under `/v1/`.
+
+    handle: `Core.handle`. leader_address: returns the leader's API address; empty if it is unknown or this node leads.
+    """
 
     def __init__(
         self,
@@ -82,14 +83,14 @@ class VaultGateway:
         self._leader_address = leader_address
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
+        """Serve one request."""
         headers = headers_of(scope["headers"])
         try:
             answer = await self._serve(scope, headers, receive, send)
             if answer is not None:
                 self._interceptor.outflow.check(len(answer.body))
         except CutOff:
-            raise  # the server ends the stream, which is how the other side learns of it
+            raise  # the server aborts the stream, which signals the failure to the client
         except HoldfastError as error:
             answer = refusal(error, _path_for_refusals(scope), scope["method"])
         if answer is None:
@@ -102,7 +103,7 @@ class VaultGateway:
         await self._interceptor.outflow.send(send, len(body), start, {"type": "http.response.body", "body": body})
 
     async def _serve(self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send) -> Answer | None:
-        """The answer; None when it was sent already."""
+        """Return the response, or None if it was already streamed."""
         method, path, source = scope["method"], path_of(scope["raw_path"]), (scope, headers)
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive)
@@ -125,7 +126,7 @@ class VaultGateway:
     async def _answer_large(
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call
     ) -> Answer:
-        """head: the request without its body."""
+        """Serve a request with a large body. head: the request without its body."""
         return await self._answer(*await self._bodies.parse(call, head.operation, head.path, body, parse))
 
     async def _answer(self, asked: VaultRequest, call: Call) -> Answer:
@@ -151,14 +152,16 @@ class VaultGateway:
             if error.details.get("kind") != "repeated" or asked.path != UNSEAL_PATH:
                 raise
             status = await self._handle(request_of(call, Operation.READ, SEAL_STATUS_PATH))
-            return answer_of(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # it changes nothing, and is no fault
+            return answer_of(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # a repeated share is not an error
         if is_expensive(response):
             return await json_worker.run(_encode, response, asked, call)
         return _encode(response, asked, call)
 
     async def _nowhere(self, asked: VaultRequest, call: Call, error: NotFound) -> Answer:
-        """The answer where nothing serves a path: with what to do instead, where that is known. That is no 404, which
-        Vault's clients take for a path that holds nothing yet."""
+        """Respond to a path without a route, with the alternative if one is known.
+
+        A known unsupported path does not get 404, which Vault's clients read as "nothing is stored yet".
+        """
         if why := why_absent(asked.path):
             raise Unimplemented(why)
         try:
@@ -177,7 +180,7 @@ def _encode(response: Response, asked: VaultRequest, call: Call) -> Answer:
 
 
 def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> VaultRequest:
-    """The request, with the credentials that some logins send in the Authorization header."""
+    """Parse the request, including the credentials that some logins send in the Authorization header."""
     kind, accept = headers.get("content_type", ""), headers.get("accept", "")
     asked = parse_request(scope["method"], path, scope["query_string"], kind, body, accept)
     authorization = headers.get("authorization", "")
@@ -187,7 +190,7 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> 
 
 
 def _entry(asked: VaultRequest) -> Entry:
-    """Metrics show the operation and nothing of the path, which may be as telling as a secret."""
+    """Return the interceptor's entry. Metrics show only the operation: a path can be as sensitive as a secret."""
     return _PROBE if asked.path in _UNCOUNTED and not asked.help else _ENTRIES[asked.operation]
 
 
@@ -209,12 +212,12 @@ def _call_of(request: tuple[Scope, Mapping[str, str]], call_id: str) -> Call:
 def _path_for_refusals(scope: Scope) -> str:
     try:
         return path_of(scope["raw_path"])
-    except InvalidArgument:  # which is what is refused
+    except InvalidArgument:  # the invalid path is the error being reported
         return ""
 
 
 def _stays(headers: Mapping[str, str]) -> bool:
-    """Whether the caller wants to be sent to the leader, and not its request."""
+    """Return whether the caller wants a redirect to the leader instead of request forwarding."""
     return headers.get("stay", "").lower() in ("1", "t", "true")
 
 

@@ -1,4 +1,4 @@
-"""`sys/health` as load balancers ask for it: what a node can do, said by the status."""
+"""`sys/health` for load balancers: the HTTP status reports the node's state."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ _CODES = {
     "sealed": "sealedcode",
     "uninitialized": "uninitcode",
 }
-"""The member of the query that replaces the status of a state."""
+"""The query parameter that overrides the status of each state."""
 
 _STANDBY_OK = ("standbyok", "perfstandbyok")
 _NAMES = {*_CODES.values(), *_STANDBY_OK, "drsecondarycode", "performancestandbycode", "removedcode", "haunhealthycode"}
 
 
 def split_query(data: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The members of a query that choose a status, and the others."""
+    """Split a query into the parameters that select a status, and the others."""
     chosen = {name: value for name, value in data.items() if name in _NAMES}
     return chosen, {name: value for name, value in data.items() if name not in _NAMES}
 
 
 def health_answer(found: Mapping[str, Any], query: Mapping[str, Any]) -> Answer:
-    """The answer for a node in a state. query: as `split_query` gives it. Raises InvalidArgument."""
+    """Return the response for a node's state. query: the first result of `split_query`. Raises InvalidArgument."""
     state = found["state"]
     status = HEALTH_STATUS[state]
     if state == "standby" and any(_says_yes(query[name]) for name in _STANDBY_OK if name in query):

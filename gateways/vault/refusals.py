@@ -1,5 +1,6 @@
-"""Refusals by the statuses of Vault, and with the phrases that its clients and scripts look for. What Holdfast has to
-say follows the phrase. Pure."""
+"""Translates errors to Vault's statuses, and prefixes their messages with the phrases that Vault's clients and scripts
+match. Pure.
+"""
 
 from __future__ import annotations
 
@@ -34,15 +35,17 @@ _STATUS: Mapping[type[HoldfastError], int] = {
     NamespaceLocked: 503,
     Unimplemented: 405,
 }
-"""Where Vault's statuses differ from those of the error tree."""
+"""The errors for which Vault's status differs from the error's `http_status`."""
 
 
 class _Case(NamedTuple):
-    """error: an error of which class.
-    path: of which paths, whole.
-    phrase: Vault's, with what the path captures.
-    status: where it is another than the class has.
-    writes: whether it is for changes, or for reads; None for both.
+    """A rule that selects Vault's phrase for an error.
+
+    error: the class of the error.
+    path: must match the whole request path.
+    phrase: Vault's message, formatted with the groups of `path`.
+    status: overrides the status of the class.
+    writes: True for writes only, False for reads only, None for both.
     """
 
     error: type[HoldfastError]
@@ -88,7 +91,7 @@ _DONE: Mapping[type[HoldfastError], re.Pattern[str]] = {
     NotFound: re.compile("P[A-Z]+ auth/(?:token/revoke(?:-accessor)?|.+/secret-id/lookup)|DELETE sys/audit/.+"),
     FailedPrecondition: re.compile("DELETE sys/generate-root/attempt"),
 }
-"""What Vault calls done where there was nothing to do: methods and paths, by how Holdfast refuses it."""
+"""The methods and paths for which Vault reports success when there is nothing to do, by Holdfast's error class."""
 
 _LOGINS: Mapping[str, tuple[str, int | None]] = {
     "approle": ("invalid role or secret ID", 400),
@@ -105,15 +108,15 @@ _LOGINS: Mapping[str, tuple[str, int | None]] = {
     "radius": ("access denied by the authentication server", 400),
     "userpass": ("invalid username or password", 400),
 }
-"""How those that log in are refused, by the type of the auth method."""
+"""The phrase and status of a failed login, by auth method type."""
 
 
 _USERINFO = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/userinfo")
-"""What OpenID clients ask, who know refusals of OAuth 2.0 only (RFC 6750, 3)."""
+"""The OIDC UserInfo endpoint, whose clients understand only OAuth 2.0 errors (RFC 6750, section 3)."""
 
 
 def refusal(error: HoldfastError, path: str = "", method: str = "GET") -> Answer:
-    """The answer to a request that was refused."""
+    """Return the response for an error."""
     if isinstance(error, Unauthenticated) and _USERINFO.fullmatch(path):
         body = encoded({"error": "invalid_token", "error_description": error.message})
         return Answer(401, body, ((b"www-authenticate", b'Bearer error="invalid_token"'),))
@@ -127,19 +130,19 @@ def refusal(error: HoldfastError, path: str = "", method: str = "GET") -> Answer
         status = next((_STATUS[cls] for cls in type(error).__mro__ if cls in _STATUS), error.http_status)
     message = f"{phrase}{' ' if phrase.endswith('.') else ': '}{error.message}" if phrase else error.message
     if status == 403 and not message.startswith("permission denied"):
-        message = f"permission denied: {message}"  # what clients look for
+        message = f"permission denied: {message}"  # clients match this phrase
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
     return Answer(status, encoded({"errors": [message]}), retry)
 
 
 def _in_vaults_words(error: HoldfastError, path: str, *, writes: bool) -> tuple[str, int | None]:
-    """Vault's phrase for a refusal, or none, and its status where it is not that of the class."""
+    """Return Vault's phrase for an error, or "", and its status if that differs from the class's."""
     if isinstance(error, Unauthenticated):
         if REFUSED_BY in error.details:
             return _LOGINS.get(error.details[REFUSED_BY], ("", None))
-        if path == "sys/wrapping/unwrap":  # with the wrapping token as its own
+        if path == "sys/wrapping/unwrap":  # the wrapping token was sent as the request's token
             return _NOT_WRAPPED, 400
-        return "invalid token", None  # by which `vault agent` knows that it must log in again
+        return "invalid token", None  # this phrase makes `vault agent` log in again
     if isinstance(error, NotFound) and error.details:
         routed = path.startswith("sys/") or error.details != NO_ROUTE
         return "unsupported path" if routed else f'no handler for route "{path}". route entry not found.', None

@@ -1,4 +1,4 @@
-"""What an HTTP request of Vault's API asks for: the operation, the path, the members, and who asks. Pure."""
+"""Parses a request to Vault's API: its operation, path, parameters and caller. Pure."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ WITH_BODY = frozenset(("POST", "PUT", "PATCH"))
 """Methods whose body is parsed."""
 
 WRITING = frozenset(("POST", "PUT", "PATCH", "DELETE"))
-"""Methods that ask for a change."""
+"""Methods that write."""
 
 _QUERY_PAIRS_MAX = 1000
 
@@ -57,10 +57,10 @@ _HEADERS = {
 
 
 class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What is asked for.
+    """A parsed request.
 
-    path: below `/v1/`, as core takes it. data: the members of the body or of the query. help: whether the path's
-    description is asked for, not the path itself.
+    path: relative to `/v1/`. data: the parameters from the body or the query. help: whether the path's help is
+        requested.
     """
 
     operation: Operation
@@ -73,8 +73,9 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def headers_of(raw: Sequence[tuple[bytes, bytes]]) -> dict[str, str]:
-    """The headers that mean something here, by a short name; the first of several counts, as in Vault, but for codes of
-    second factors, of which each is for another method."""
+    """Return the relevant headers by short name. As in Vault, the first of repeated headers wins, except that all MFA
+    headers are joined.
+    """
     found = {_HEADERS[name]: value.decode("latin-1") for name, value in reversed(raw) if name in _HEADERS}
     if "mfa" in found:
         found["mfa"] = ",".join(value.decode("latin-1") for name, value in raw if name == _MFA)
@@ -82,7 +83,7 @@ def headers_of(raw: Sequence[tuple[bytes, bytes]]) -> dict[str, str]:
 
 
 def call_of(call_id: str, headers: Mapping[str, str], *, remote_address: str, certificates: tuple[str, ...]) -> Call:
-    """Who asks, and how the answer is wanted. Raises InvalidArgument naming the header, never quoting it."""
+    """Parse the call's metadata. Raises InvalidArgument, which names the header and never quotes it."""
     token = headers.get("token", "")
     scheme, _, bearer = headers.get("authorization", "").partition(" ")
     if not token and scheme.lower() == "bearer":
@@ -105,10 +106,10 @@ def call_of(call_id: str, headers: Mapping[str, str], *, remote_address: str, ce
 def parse_request(
     method: str, path: str, query: bytes, content_type: str, body: bytes, accept: str = "*/*"
 ) -> VaultRequest:
-    """The operation, its path and its members. Raises InvalidArgument, and Unimplemented for another method."""
+    """Parse the operation, path and parameters. Raises InvalidArgument, and Unimplemented for an unknown method."""
     operation = _OPERATIONS.get(method)
     if operation is None:
-        raise Unimplemented("this method is none of Vault's API: use GET, LIST, POST, PUT, PATCH or DELETE")
+        raise Unimplemented("the HTTP method is not supported: use GET, LIST, POST, PUT, PATCH or DELETE")
     members = _query(query)
     shows_help = _flag(members, "help")
     if operation is Operation.READ:
@@ -132,7 +133,7 @@ _REDEEMS = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/token")
 
 
 def with_basic(asked: VaultRequest, authorization: str) -> VaultRequest:
-    """A request of an application for tokens, whose id and secret may stand in the header (RFC 6749, 2.3.1)."""
+    """Add the client id and secret from a Basic Authorization header to an OIDC token request (RFC 6749, 2.3.1)."""
     if not _REDEEMS.fullmatch(asked.path):
         return asked
     try:
@@ -140,19 +141,21 @@ def with_basic(asked: VaultRequest, authorization: str) -> VaultRequest:
     except ValueError:
         colon = name = secret = ""
     if not colon:
-        raise InvalidArgument("the header must be Basic, and base64 of ID:SECRET", field="authorization")
+        raise InvalidArgument(
+            "the Authorization header must be Basic, followed by the base64 of ID:SECRET", field="authorization"
+        )
     given = {"client_id": unquote_plus(name), "client_secret": unquote_plus(secret)}
     return msgspec.structs.replace(asked, data={**asked.data, **given})
 
 
 _METRICS, _OPEN_METRICS = "sys/metrics", "application/openmetrics-text"
-"""What Prometheus asks for, and how one knows it."""
+"""The path that Prometheus scrapes, and the Accept header that identifies it."""
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/]+={0,2}")
 
 
 def _split_ocsp(path: str) -> tuple[str, str] | None:
-    """The responder's path and the OCSP request after it, which is base64 and may hold consecutive slashes."""
+    """Split a path into the OCSP responder's path and the base64 request, which may contain consecutive slashes."""
     before, found, request = f"/{path}".rpartition("/ocsp/")
     return (f"{before}/ocsp"[1:], request) if found and _BASE64.fullmatch(request) else None
 
@@ -162,8 +165,7 @@ _KV = {"kv": "1", "kv-v1": "1", "kv-v2": "2", "generic": "1"}
 
 
 def _as_vault_names_kv(mount: dict[str, Any]) -> dict[str, Any]:
-    """What is asked for when an engine is enabled: Vault has other names for kv, and secrets without versions unless
-    somebody asks for them."""
+    """Translate Vault's aliases of the kv engine in a mount request. As in Vault, `kv` defaults to version 1."""
     version = _KV.get(mount.get("type", "")) if isinstance(mount.get("type"), str) else None
     options = mount.get("options") or {}
     if version is None or not isinstance(options, dict) or "version" in options:
@@ -172,11 +174,11 @@ def _as_vault_names_kv(mount: dict[str, Any]) -> dict[str, Any]:
 
 
 def path_of(raw_path: bytes) -> str:
-    """The path below `/v1/`; a slash at its end, which Vault's clients send with lists, says nothing."""
+    """Return the path relative to `/v1/`, without the trailing slash that Vault's clients send with lists."""
     try:
         path = unquote(raw_path.partition(b"?")[0]).decode()
     except UnicodeDecodeError:
-        raise InvalidArgument("the path is not UTF-8: encode its characters as %XX of UTF-8", field="path") from None
+        raise InvalidArgument("the path is not UTF-8: percent-encode it as UTF-8", field="path") from None
     return path.removeprefix(PREFIX).removesuffix("/")
 
 
@@ -186,15 +188,15 @@ def _query(query: bytes) -> dict[str, Any]:
     try:
         query.decode("ascii")
         pairs = parse_form(query, fields_max=_QUERY_PAIRS_MAX)
-    except ValueError:  # UnicodeDecodeError is one
+    except ValueError:  # including UnicodeDecodeError
         raise InvalidArgument(
-            "the query does not parse: encode names and values as %XX of UTF-8", field="query"
+            "the query cannot be parsed: percent-encode names and values as UTF-8", field="query"
         ) from None
     return _collected(pairs)
 
 
 def _collected(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
-    """Members by name; one that is given several times is a list."""
+    """Return the parameters by name. A repeated parameter becomes a list."""
     found: dict[str, Any] = {}
     for name, value in pairs:
         if name not in found:
@@ -207,7 +209,7 @@ def _collected(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
 
 
 def _flag(members: dict[str, Any], name: str) -> bool:
-    """A switch of the query, taken out of the members."""
+    """Remove a boolean query parameter from `members` and return its value."""
     if name not in members:
         return False
     value = members.pop(name)
@@ -224,15 +226,16 @@ _OCSP = re.compile(r"application/ocsp-request\b", re.IGNORECASE)
 
 
 def _body(content_type: str, body: bytes) -> dict[str, Any]:
-    """A JSON object, whatever the content type says (curl -d says that it is a form); or a form, or bytes for the one
-    engine whose clients send such."""
+    """Parse a body as a JSON object whatever its content type (`curl -d` declares a form), or as a form or an OCSP
+    request.
+    """
     if _OCSP.match(content_type):
         return {"request": base64.b64encode(body).decode()}
-    body = body.removeprefix(codecs.BOM_UTF8)  # which editors and shells of Windows write into files
+    body = body.removeprefix(codecs.BOM_UTF8)  # Windows editors and shells write it
     text = body.strip()
     if text and _FORM.match(content_type) and not text.startswith(b"{"):
         try:
             return _query(text)
         except InvalidArgument:
             raise InvalidArgument("the body is neither JSON in UTF-8 nor a form", field="body") from None
-    return parse_object(b"" if text == b"null" else body, empty_ok=True)  # null: what the Go client makes of no members
+    return parse_object(b"" if text == b"null" else body, empty_ok=True)  # the Go client sends null for no parameters

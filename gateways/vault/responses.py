@@ -1,4 +1,4 @@
-"""Answers in the form of Vault's HTTP API: status, and a JSON object. Pure."""
+"""Builds responses in the format of Vault's HTTP API. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ JSON = b"application/json"
 
 
 class Answer(NamedTuple):
-    """What is sent back. headers: beside those that every answer has."""
+    """An HTTP response. headers: in addition to those of every response."""
 
     status: int
     body: bytes = b""
@@ -26,14 +26,14 @@ class Answer(NamedTuple):
 
 NOTHING = Answer(204)
 NOT_THERE = Answer(404, b'{"errors":[]}')
-"""How Vault says that a path holds nothing; its clients distinguish it from a path that does not exist."""
+"""Vault's response for a path that holds nothing. Its clients distinguish that from a path without a route."""
 
 _ACCESSORS = "auth/token/accessors"
 _DELETED = {"created_time", "custom_metadata", "deletion_time", "destroyed", "version"}
 
 
 def answer_of(response: Response, operation: Operation, path: str, request_id: str) -> Answer:
-    """The answer to a request that core has served."""
+    """Translate core's response to an HTTP response."""
     data = response.data
     if (raw := response.raw) is not None:
         headers = tuple((name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in raw.headers)
@@ -62,7 +62,7 @@ def answer_of(response: Response, operation: Operation, path: str, request_id: s
         "mount_type": response.mount_type or ("system" if path.startswith("sys/") else ""),
     }
     if path.startswith("sys/") and data is not None:
-        envelope = {**data, **envelope}  # where Vault's first clients looked
+        envelope = {**data, **envelope}  # early Vault clients read these at the top level
     return Answer(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
 
 
@@ -83,13 +83,14 @@ def _is_paged(parameters: Mapping[str, Any]) -> bool:
 
 
 def encoded(value: Mapping[str, Any]) -> bytes:
-    """An object as Vault sends it: one line."""
+    """Encode an object as Vault does: one line of JSON."""
     return encode_envelope(value) + b"\n"
 
 
 def _is_deleted_version(data: Mapping[str, Any] | None) -> bool:
-    """Whether this is a version of a secret whose data is deleted or destroyed: Vault shows what is left of it with the
-    status of something that is not there."""
+    """Return whether the data is a deleted or destroyed version of a secret. Vault returns its metadata with status
+    404.
+    """
     if data is None or data.keys() != {"data", "metadata"} or data["data"] is not None:
         return False
     metadata = data["metadata"]

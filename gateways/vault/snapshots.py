@@ -1,4 +1,4 @@
-"""`sys/storage/raft/snapshot` as Vault serves it: a GET is answered with the file, a POST brings one to restore."""
+"""Vault's `sys/storage/raft/snapshot`: GET downloads a snapshot, and POST uploads one to restore."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ _HEADERS = [
 
 
 class CutOff(HoldfastError):
-    """The file ended early, after its beginning was sent: there is no status left to say it by."""
+    """The download failed after its status was sent, so the stream must be aborted."""
 
 
 async def serve_snapshot(
     streams: SnapshotStreams, method: str, path: str, receive: Receive, send: Send, call: Call
 ) -> Answer | None:
-    """The answer; None when it was sent already. Raises CutOff when what was sent is not whole."""
+    """Return the response, or None if it was already streamed. Raises CutOff if the download is incomplete."""
     if method in ("POST", "PUT"):
         await streams.restore(
             request_of(call, Operation.UPDATE, path), unpacked(_parts(receive)), force=path == FORCE_PATH
         )
         return NOTHING
     if method != "GET" or path != SNAPSHOT_PATH:
-        raise Unimplemented("a snapshot is saved by GET and restored by POST")
+        raise Unimplemented("use GET to save a snapshot and POST to restore one")
     started, archive = False, Packer()
     try:
         async with aclosing(streams.save(request_of(call, Operation.READ, path))) as parts:
@@ -49,7 +49,7 @@ async def serve_snapshot(
                 await in_step(send({"type": "http.response.body", "body": archive.pack(made.data), "more_body": True}))
     except HoldfastError as error:
         if started:
-            raise CutOff("the snapshot was cut off: save it again") from error
+            raise CutOff("the snapshot was truncated: save it again") from error
         raise
     await send({"type": "http.response.body", "body": archive.end()})
     return None
@@ -60,7 +60,7 @@ async def _parts(receive: Receive) -> AsyncIterator[bytes]:
     while more:
         event = await in_step(receive())
         if event["type"] == "http.disconnect":
-            raise Unavailable("the client has gone before its snapshot was there")
+            raise Unavailable("the client disconnected before its snapshot was complete")
         more = event.get("more_body", False)
         if body := event.get("body", b""):
             yield body

@@ -163,7 +163,7 @@ async def test_the_engines_own_key_is_changed_and_the_one_before_ends(aws: MotoS
     rig = await started(root, web=FULL)
     made = (await rig.ask("update", "aws/config/rotate-root"))["access_key"]
     assert set(keys(aws, "engine")) == {root["access_key"], made}
-    with pytest.raises(FailedPrecondition, match="being changed"):
+    with pytest.raises(FailedPrecondition, match="rotation of this key is in progress"):
         await rig.ask("update", "aws/config/rotate-root")
     rig.advance(30)
     await rig.work()

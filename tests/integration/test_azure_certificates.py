@@ -79,7 +79,7 @@ def test_a_role_of_ours_signs_where_it_allows_the_name_and_the_caller_may_use_it
     assert leaf.issuer.rfc4514_string() == "CN=Root"
     with pytest.raises(HttpResponseError, match="not allowed by this role"):
         certificates.begin_create_certificate("bad", CertificatePolicy("web", subject="CN=www.elsewhere.org"))
-    with pytest.raises(HttpResponseError, match="do not allow to issue by this role"):
+    with pytest.raises(HttpResponseError, match="issuing with this role requires update"):
         certificates.begin_create_certificate("bad", policy("other"))
     key, own, above = pkcs12.load_key_and_certificates(
         base64.b64decode(azure.make(SecretClient).get_secret("ours").value), None
@@ -114,7 +114,7 @@ def test_a_certificate_made_elsewhere_is_imported(azure, certificates):
         base64.b64decode(azure.make(SecretClient).get_secret("source").value), None
     )
     sealed = pkcs12.serialize_key_and_certificates(b"x", key, own, None, BestAvailableEncryption(b"pass"))
-    with pytest.raises(HttpResponseError, match="that this password opens"):
+    with pytest.raises(HttpResponseError, match="that this password decrypts"):
         certificates.import_certificate("brought", sealed, password="other")
     assert certificates.import_certificate("brought", sealed, password="pass").cer == made.cer
     pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()) + own.public_bytes(Encoding.PEM)
@@ -137,7 +137,7 @@ def test_the_key_of_a_certificate_is_used_as_a_key_and_changed_with_the_certific
     public.verify(signature, b"a letter", PSS(MGF1(SHA256()), PSS.DIGEST_LENGTH), SHA256())
     wrapped = crypto.wrap_key(KeyWrapAlgorithm.rsa_oaep, bytes(range(32)))
     assert crypto.unwrap_key(wrapped.algorithm, wrapped.encrypted_key).key == bytes(range(32))
-    with pytest.raises(HttpResponseError, match="does not let this key decrypt"):
+    with pytest.raises(HttpResponseError, match="does not allow the operation decrypt"):
         crypto.decrypt(EncryptionAlgorithm.rsa_oaep, bytes(256))
     alone = base64.b64decode(azure.make(SecretClient).get_secret("signer").value)
     assert pkcs12.load_key_and_certificates(alone, None)[0] is None, "the key stays"
@@ -154,7 +154,7 @@ def test_the_key_of_a_certificate_is_used_as_a_key_and_changed_with_the_certific
     assert [one.version for one in secrets.list_properties_of_secret_versions("signer")] == [made.properties.version]
     with pytest.raises(HttpResponseError, match="belongs to the certificate"):
         secrets.begin_delete_secret("signer")
-    with pytest.raises(ResourceExistsError, match="a key of this name"):
+    with pytest.raises(ResourceExistsError, match="a key with this name"):
         certificates.begin_create_certificate("own-key", policy())
     certificates.begin_delete_certificate("signer").wait()
     with pytest.raises(ResourceExistsError, match="a deleted certificate"):

@@ -208,7 +208,7 @@ def test_keys_made_elsewhere_are_imported(azure, keys):
     signed = azure.make(CryptographyClient, made).sign(SignatureAlgorithm.rs256, bytes(32))
     assert azure.make(CryptographyClient, made).verify(SignatureAlgorithm.rs256, bytes(32), signed.signature).is_valid
     key.q = key.p
-    with pytest.raises(HttpResponseError, match="do not belong together"):
+    with pytest.raises(HttpResponseError, match="parameters are inconsistent"):
         keys.import_key("broken", key)
 
 

@@ -46,10 +46,13 @@ async def test_a_user_is_made_used_renewed_revoked_and_gone(server: MariaDb) -> 
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"password": "wrong-s3cr3t"}, "refuses this username or password"),
+        ({"password": "wrong-s3cr3t"}, "rejected the username or password"),
         ({"connection_url": "{{username}}:{{password}}@tcp(127.0.0.1:1)/"}, "cannot be reached"),
-        ({"connection_url": "mysql://s3cr3t"}, "none of MySQL's"),
-        ({"connection_url": "{{username}}:{{password}}@tcp(127.0.0.1:1)/?allowAllFiles=true"}, "may say tls"),
+        ({"connection_url": "mysql://s3cr3t"}, "not a valid MySQL DSN"),
+        (
+            {"connection_url": "{{username}}:{{password}}@tcp(127.0.0.1:1)/?allowAllFiles=true"},
+            "supports only the option tls",
+        ),
     ],
 )
 async def test_a_wrong_connection_is_refused_with_its_reason(
@@ -79,7 +82,7 @@ async def test_a_user_that_was_made_halfway_is_dropped(server: MariaDb) -> None:
     rig = await started(server)
     torn = CREATION + "GRANT {{password}} TO nobody;"
     await rig.ask("update", "database/roles/torn", {**ROLE, "creation_statements": torn})
-    with pytest.raises(FailedPrecondition, match="refuses a statement"):
+    with pytest.raises(FailedPrecondition, match="rejected a statement"):
         await rig.ask("read", "database/creds/torn")
     assert server.users()
     await rig.keep()
@@ -106,7 +109,7 @@ async def test_a_user_whose_making_was_not_answered_is_dropped(server: MariaDb) 
 async def test_a_static_role_of_nobody_is_refused_and_not_kept(server: MariaDb) -> None:
     rig = await started(server)
     role = {"db_name": "postgresql", "username": "nobody-here", "rotation_period": "1h"}
-    with pytest.raises(FailedPrecondition, match="refuses a statement"):
+    with pytest.raises(FailedPrecondition, match="rejected a statement"):
         await rig.ask("update", "database/static-roles/nobody", role)
     with pytest.raises(NotFound):
         await rig.ask("read", "database/static-roles/nobody")
@@ -137,7 +140,7 @@ async def test_tls_is_verified_unless_it_is_not_to_be(server: MariaDb) -> None:
     server.sql(f"ALTER USER '{ADMIN}'@'%' REQUIRE SSL")
     try:
         await rig.ask("update", "database/reset/postgresql")
-        with pytest.raises(FailedPrecondition, match="refuses this username"):
+        with pytest.raises(FailedPrecondition, match="rejected the username"):
             await rig.ask("update", "database/config/postgresql", {"connection_url": f"{url}?tls=false"})
     finally:
         server.sql(f"ALTER USER '{ADMIN}'@'%' REQUIRE NONE", tls=True)

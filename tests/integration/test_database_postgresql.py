@@ -65,11 +65,11 @@ async def test_a_user_is_made_used_renewed_revoked_and_gone(server: Postgres) ->
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"password": "wrong-s3cr3t"}, "refuses this username or password"),
+        ({"password": "wrong-s3cr3t"}, "rejected the username or password"),
         ({"connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/postgres"}, "cannot be reached"),
         ({"connection_url": "postgresql://{{username}}:{{password}}@/postgres"}, "names no host"),
         ({"connection_url": "postgresql://{{username}}:{{password}}@x/db?service=other"}, "cannot have service"),
-        ({"connection_url": "nonsense:s3cr3t"}, "none of PostgreSQL's"),
+        ({"connection_url": "nonsense:s3cr3t"}, "not a valid PostgreSQL URL"),
         ({"plugin_name": "oracle"}, "one of mysql"),
         ({"username_template": "app"}, "no random part"),
         ({"username_template": "{{ nonesuch }}"}, "there are base64"),

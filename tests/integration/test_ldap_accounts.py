@@ -113,7 +113,7 @@ async def test_the_password_of_a_static_role_is_the_one_that_holds(directory: Sl
     assert second["last_password"] == first["password"] != second["password"]
     assert logs_in(directory, dn, second["password"])
     assert not logs_in(directory, dn, first["password"])
-    with pytest.raises(FailedPrecondition, match="no one account"):
+    with pytest.raises(FailedPrecondition, match="exactly one account"):
         await rig.ask("update", "ldap/static-role/none", {"username": "*", "rotation_period": "1h"})
     await rig.ask("delete", "ldap/static-role/team/ada")
 
@@ -123,7 +123,7 @@ async def test_an_account_is_lent_to_one_at_a_time(directory: Slapd) -> None:
     await rig.ask("update", "ldap/library/team", {"service_account_names": "bob", "ttl": "1h", "max_ttl": "2h"})
     mine = await rig.whole("update", "ldap/library/team/check-out")
     assert logs_in(directory, dn, mine.data["password"])
-    with pytest.raises(InvalidArgument, match="no account is there"):
+    with pytest.raises(InvalidArgument, match="no account is available"):
         await rig.ask("update", "ldap/library/team/check-out")
     await rig.ask("update", "sys/policies/acl/all", {"policy": 'path "ldap/*" { capabilities = ["update"] }'})
     other = await rig.whole("update", "auth/token/create", {"policies": ["all"]})
@@ -160,9 +160,9 @@ async def test_the_engines_own_password_is_changed_and_it_goes_on(directory: Sla
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ({"bindpass": "wrong-s3cr3t"}, "does not take binddn"),
-        ({"url": "ldaps://127.0.0.1:1"}, "cannot be asked"),
-        ({"certificate": ""}, "cannot be asked"),
+        ({"bindpass": "wrong-s3cr3t"}, "rejected binddn"),
+        ({"url": "ldaps://127.0.0.1:1"}, "cannot be reached"),
+        ({"certificate": ""}, "cannot be reached"),
     ],
 )
 async def test_a_wrong_configuration_says_so_and_leaves_no_lease(

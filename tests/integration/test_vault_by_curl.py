@@ -67,7 +67,7 @@ def test_what_is_missing_is_reported_by_its_status(curl: Curl) -> None:
     assert curl("secret/data/app", "-X", "TRACE")[0] == 405
     assert curl("sys/mounts/db", "-d", '{"type": "nomad"}')[0] == 400
     status, body = curl("sys/raw/core/keyring")  # clients take a 404 for an empty answer
-    assert (status, "nothing serves this path" in body) == (405, True)
+    assert (status, "this path is not supported" in body) == (405, True)
 
 
 def test_prometheus_scrapes_with_a_token(curl: Curl) -> None:

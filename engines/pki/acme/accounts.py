@@ -35,7 +35,7 @@ async def make(asked: Asked) -> Answer:
             raise Problem("unauthorized", "the account of this key was deactivated")
         return _shown(asked, known.decode(), found)
     if wanted.get("onlyReturnExisting"):
-        raise Problem("accountDoesNotExist", "there is no account of this key in this directory")
+        raise Problem("accountDoesNotExist", "no account with this key exists in this directory")
     binding = await _bound(asked, wanted.get("externalAccountBinding"))
     account = Account(
         key=asked.key, directory=directory.name, contact=_contacts(wanted.get("contact")), binding=binding,
@@ -75,7 +75,7 @@ async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[
 async def change(asked: Asked) -> Answer:
     """Show an account, or change whom it names, or close it."""
     if asked.ctx.fields["account"] != asked.account_id:
-        raise Problem("unauthorized", "this is somebody else's account")
+        raise Problem("unauthorized", "the account belongs to another client")
     account = asked.known
     if asked.message.payload:
         wanted = asked.message.members()
@@ -94,7 +94,7 @@ async def change_key(asked: Asked) -> Answer:
     jws.check(inner, key)
     said = inner.members()
     if inner.header.get("url") != asked.message.header["url"] or said.get("account") != asked.message.header["kid"]:
-        raise malformed("the new key has signed something else")
+        raise malformed("the inner JWS has a different url or account than the request")
     if jws.public_key(said.get("oldKey")) != asked.key:
         raise malformed("oldKey is not the account's key")
     mark, account = store.mark_of(asked.directory.name), msgspec.structs.replace(asked.known, key=key)
@@ -121,14 +121,14 @@ def _contacts(given: Any) -> tuple[str, ...]:
     if given is None:
         return ()
     if not isinstance(given, Sequence) or isinstance(given, str) or len(given) > _CONTACTS_MAX:
-        raise malformed(f"contact is a list of up to {_CONTACTS_MAX} URLs")
+        raise malformed(f"contact must be a list of up to {_CONTACTS_MAX} URLs")
     for one in given:
         if not isinstance(one, str) or len(one.encode(errors="surrogatepass")) > _CONTACT_BYTES_MAX:
-            raise Problem("invalidContact", f"a contact is a URL of up to {_CONTACT_BYTES_MAX} bytes")
+            raise Problem("invalidContact", f"each contact must be a URL of up to {_CONTACT_BYTES_MAX} bytes")
         if not one.startswith("mailto:"):
-            raise Problem("unsupportedContact", "contacts are mail addresses, as mailto:ada@example.com")
+            raise Problem("unsupportedContact", "each contact must be an email address, such as mailto:ada@example.com")
         if "," in one or "?" in one or "@" not in one or not one.isprintable():
-            raise Problem("invalidContact", "a contact names one mail address, and nothing else")
+            raise Problem("invalidContact", "each contact must contain exactly one email address and no header fields")
     return tuple(given)
 
 
@@ -140,18 +140,20 @@ async def _bound(asked: Asked, given: Any) -> str:
     if given is None:
         if asked.directory.config.eab_policy == "not-required":
             return ""
-        raise Problem("externalAccountRequired", "have a key made at acme/new-eab, and send what it signs")
+        raise Problem(
+            "externalAccountRequired", "an external account binding is required: create an EAB key at acme/new-eab"
+        )
     if not isinstance(given, Mapping):
-        raise malformed("externalAccountBinding is no signed message")
+        raise malformed("externalAccountBinding must be a JWS object")
     message = jws.read(given)
     name = str(message.header.get("kid", ""))
     binding = await records.find(asked.view, f"acme/eab/{name}", Binding) if _names_binding(name) else None
     if binding is None or binding.directory != asked.directory.name:
-        raise Problem("unauthorized", "the key of the external account is unknown, or was used: have another made")
+        raise Problem("unauthorized", "the EAB key is unknown or was already used: create a new one")
     jws.check_mac(message, binding.secret)
     same = message.header.get("url") == asked.message.header["url"]
     if not same or jws.public_key(message.members()) != asked.key:
-        raise Problem("unauthorized", "the external account was bound to another key or URL")
+        raise Problem("unauthorized", "the external account binding was signed for another key or URL")
     return name
 
 
@@ -179,7 +181,7 @@ async def bindings(ctx: HandlerContext, view: StorageView) -> Response:  # noqa:
         if binding is not None:
             found[name] = _described(binding)
     if not found:
-        raise NotFound("there are none")
+        raise NotFound("no unused EAB keys exist")
     return Response(data={"keys": sorted(found), "key_info": found})
 
 
@@ -188,7 +190,7 @@ async def remove_binding(ctx: HandlerContext, view: StorageView) -> Response:
     path = f"acme/eab/{ctx.fields['binding']}"
     there = await view.get(path) is not None
     view.delete(path)
-    return Response(warnings=() if there else ("there was none of this id: an account may have used it",))
+    return Response(warnings=() if there else ("no EAB key with this id exists: an account may have used it",))
 
 
 def _described(binding: Binding) -> dict[str, str]:

@@ -39,7 +39,7 @@ async def read(asked: Asked) -> Answer:
     name, authorization = await _own(asked)
     if asked.message.payload:
         if asked.message.members().get("status") != store.DEACTIVATED:
-            raise malformed("an authorization can be deactivated, and nothing else")
+            raise malformed("the only allowed update of an authorization is deactivation")
         authorization = msgspec.structs.replace(authorization, status=store.DEACTIVATED)
         records.save(asked.view, store.place("authz", name), authorization)
     status = authorization.status
@@ -66,7 +66,7 @@ async def respond(asked: Asked) -> Answer:
     act = None
     if asked.message.payload and (authorization.status == store.PENDING or again):
         if authorization.expires <= asked.now:
-            raise malformed("the authorization has ended: begin another order")
+            raise malformed("the authorization has expired: create a new order")
         # Whom a node asks is for the role to say, which may have changed since the order.
         value = f"*.{authorization.value}" if authorization.wildcard else authorization.value
         orders.check_names(asked.directory.role, ((authorization.kind, value),))
@@ -92,7 +92,7 @@ def _looking(name: str, challenge: Challenge) -> Act:
 
 async def _looked(challenge: Challenge, within_s: float) -> Problem | None:
     """Look until it is answered, or the time is over. Returns why it is not."""
-    problem: Problem | None = Problem("connection", "the host took too long")
+    problem: Problem | None = Problem("connection", "the validation of the host timed out")
     try:
         async with asyncio.timeout(within_s):
             while True:
@@ -128,7 +128,7 @@ async def _own(asked: Asked) -> tuple[str, Authorization]:
     name = asked.ctx.fields["authorization"]
     authorization = await store.load(asked.view, "authz", name, Authorization)
     if authorization.account != asked.account_id:
-        raise Problem("unauthorized", "this is somebody else's authorization")
+        raise Problem("unauthorized", "the authorization belongs to another account")
     return name, authorization
 
 

@@ -75,10 +75,10 @@ async def directory_of(ctx: HandlerContext, view: StorageView) -> Directory:
     """The directory that a path is in. Raises NotFound, FailedPrecondition, and Problem for one that is closed."""
     config = await store.config(view)
     if not config.enabled:
-        raise NotFound("ACME is off for this mount: write enabled=true to config/acme")
+        raise NotFound("ACME is disabled for this mount: write enabled=true to config/acme")
     outside = (await records.settings(view)).path.rstrip("/")
     if not outside:
-        raise FailedPrecondition("the mount does not know its own address: write path=https://... to config/cluster")
+        raise FailedPrecondition("the mount's URL is not configured: write path=https://... to config/cluster")
     parts = [f"{folder}/{ctx.fields[name]}" for folder, name in _FOLDERS if ctx.fields.get(name)]
     name = "/".join((*parts, "acme"))
     return Directory(name, f"{outside}/{name}", config, await _role(ctx, view, config))
@@ -91,13 +91,15 @@ async def _role(ctx: HandlerContext, view: StorageView, config: Config) -> Role:
     """What a directory's certificates may be, with the bounds that hold for all of ACME."""
     name, policy = ctx.fields.get("role", ""), config.default_directory_policy
     if not name and policy == "forbid":
-        raise Problem("unauthorized", "this directory is closed: use that of a role, roles/<name>/acme/directory")
+        raise Problem(
+            "unauthorized", "the default directory is forbidden: use a role's directory, roles/<name>/acme/directory"
+        )
     name = name or (policy.removeprefix("role:") if policy.startswith("role:") else "")
     if config.allowed_roles != store.ANY and name not in config.allowed_roles:
-        raise Problem("unauthorized", "this directory is closed: see allowed_roles in config/acme")
+        raise Problem("unauthorized", "this role is not allowed for ACME: see allowed_roles in config/acme")
     role = await records.find(view, f"roles/{name}", Role) if name else VERBATIM
     if role is None:
-        raise NotFound("there is no such role: make it at roles/<name>")
+        raise NotFound("the role does not exist: create it at roles/<name>")
     await _check_issuer(ctx, view, config, role)
     if not (name and config.allow_role_ext_key_usage):
         role = msgspec.structs.replace(
@@ -117,7 +119,7 @@ async def _check_issuer(ctx: HandlerContext, view: StorageView, config: Config, 
         for one in (ctx.fields.get("issuer") or role.issuer_ref, *config.allowed_issuers)
     )
     if not asked or asked not in allowed:
-        raise Problem("unauthorized", "this directory is closed: see allowed_issuers in config/acme")
+        raise Problem("unauthorized", "this issuer is not allowed for ACME: see allowed_issuers in config/acme")
 
 
 def signed(serve: Serve, *, jwk: bool = False, kid: bool = True) -> Callable[..., Awaitable[Response]]:
@@ -156,7 +158,8 @@ async def _opened(ctx: HandlerContext, view: StorageView, directory: Directory, 
     if header.get("url") != mount + ctx.path:
         raise Problem("unauthorized", "the request was signed for another URL: see path in config/cluster")
     if ("jwk" in header) == ("kid" in header) or ("jwk" in header and not jwk) or ("kid" in header and not kid):
-        raise malformed("this request names " + ("its key" if not kid else "its account") + ", and nothing else")
+        allowed = "either jwk or kid" if jwk and kid else "kid and no jwk" if kid else "jwk and no kid"
+        raise malformed(f"the JWS header of this request must have {allowed}")
     if "jwk" in header:
         key = jws.public_key(header["jwk"])
         jws.check(message, key)
@@ -164,12 +167,14 @@ async def _opened(ctx: HandlerContext, view: StorageView, directory: Directory, 
     account_id = str(header["kid"]).removeprefix(f"{directory.url}/account/")
     account = await account_of(view, account_id)
     if account is None or account.directory != directory.name:
-        raise Problem("accountDoesNotExist", "there is no such account in this directory")
+        raise Problem("accountDoesNotExist", "the account does not exist in this directory")
     jws.check(message, account.key)
     if account.status != store.VALID:
         raise Problem("unauthorized", "the account was deactivated")
     if directory.config.eab_policy == "always-required" and not account.binding:
-        raise Problem("externalAccountRequired", "the account has no external account, which is needed by now")
+        raise Problem(
+            "externalAccountRequired", "the account has no external account binding, which eab_policy now requires"
+        )
     return Asked(ctx, view, directory, message, account.key, account, account_id)
 
 

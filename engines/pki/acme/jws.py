@@ -58,10 +58,10 @@ def read(message: Mapping[str, Any]) -> Jws:
     """A message in the flattened form. Raises Problem."""
     protected, payload, signature = (message.get(name) for name in ("protected", "payload", "signature"))
     if message.get("header") or message.get("signatures"):
-        raise malformed("a request has one signature, and all of its header is protected")
+        raise malformed("a request must have exactly one signature and no unprotected header")
     header = _object(decoded(protected, "protected"), "protected")
     if header.get("b64", True) is not True or header.get("crit"):
-        raise malformed("the header asks for an extension that is not known here")
+        raise malformed("the JWS header requires an unsupported extension")
     return Jws(header, decoded(payload, "payload"), decoded(signature, "signature"), f"{protected}.{payload}".encode())
 
 
@@ -69,11 +69,11 @@ def public_key(given: Any) -> str:
     """The public half of a JWK, as one text for each key. Raises Problem."""
     names = _MEMBERS.get(str(given.get("kty"))) if isinstance(given, dict) else None
     if names is None or not all(isinstance(given.get(name), str) for name in names):
-        raise Problem("badPublicKey", "the key is neither RSA, EC nor Ed25519")
+        raise Problem("badPublicKey", "the key must be RSA, EC or Ed25519")
     key = json.dumps({name: given[name] for name in names}, separators=(",", ":"))
     parsed = _parsed(key)
     if isinstance(parsed, rsa.RSAPublicKey) and not 2048 <= parsed.key_size <= 8192:
-        raise Problem("badPublicKey", "an RSA key has 2048 to 8192 bits")
+        raise Problem("badPublicKey", "an RSA key must have 2048 to 8192 bits")
     return key
 
 
@@ -92,17 +92,17 @@ def check(message: Jws, key: str) -> None:
     """Raise Problem unless this key has signed the message."""
     wanted = _algorithm(key)
     if message.header.get("alg") != wanted:
-        raise Problem("badSignatureAlgorithm", f"a key of this kind signs with {wanted}")
+        raise Problem("badSignatureAlgorithm", f"alg must be {wanted} for this type of key")
     if not _KNOWN[wanted].verify(message.signed, _parsed(key), message.signature):
-        raise malformed("the signature is not that of the key")
+        raise malformed("the signature does not match the key")
 
 
 def check_mac(message: Jws, secret: bytes) -> None:
     """Raise Problem unless the message has the MAC of a shared key."""
     if message.header.get("alg") != "HS256":
-        raise Problem("badSignatureAlgorithm", "an external account binding is signed with HS256")
+        raise Problem("badSignatureAlgorithm", "an external account binding must be signed with HS256")
     if not hmac.compare_digest(hmac.digest(secret, message.signed, "sha256"), message.signature):
-        raise Problem("unauthorized", "the external account binding is not signed with its key")
+        raise Problem("unauthorized", "the signature of the external account binding does not match the EAB key")
 
 
 def _algorithm(key: str) -> str:
@@ -117,7 +117,7 @@ def _parsed(key: str) -> Any:
             raise InvalidKeyError
         return _KNOWN[name].from_jwk(key)
     except (InvalidKeyError, ValueError):
-        raise Problem("badPublicKey", "the key cannot be read, or is of a curve that is not taken here") from None
+        raise Problem("badPublicKey", "the key cannot be parsed, or uses an unsupported curve") from None
 
 
 def _object(text: bytes, what: str) -> dict[str, Any]:
@@ -126,5 +126,5 @@ def _object(text: bytes, what: str) -> dict[str, Any]:
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
-        raise malformed(f"{what} is no JSON object")
+        raise malformed(f"{what} must be a JSON object")
     return found

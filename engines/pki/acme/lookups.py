@@ -13,7 +13,7 @@ async def texts(name: str, server: str, within_s: float) -> list[str]:
     try:
         found = await _resolver(server, within_s).resolve(name, "TXT")
     except dns.exception.DNSException as error:
-        raise Problem("dns", f"_acme-challenge has no TXT record that can be read ({type(error).__name__})") from None
+        raise Problem("dns", f"the TXT record of _acme-challenge cannot be resolved ({type(error).__name__})") from None
     return [b"".join(one.strings).decode("latin-1") for one in found]
 
 
@@ -22,7 +22,7 @@ async def addresses(host: str, server: str, within_s: float) -> list[str]:
     try:
         return list((await _resolver(server, within_s).resolve_name(host)).addresses())
     except dns.exception.DNSException as error:
-        raise Problem("dns", f"the host's name is not known ({type(error).__name__})") from None
+        raise Problem("dns", f"the host name cannot be resolved ({type(error).__name__})") from None
 
 
 def _resolver(server: str, within_s: float) -> dns.asyncresolver.Resolver:

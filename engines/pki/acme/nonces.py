@@ -32,7 +32,9 @@ async def new(ctx: HandlerContext, view: StorageView) -> str:
 
 async def use(ctx: HandlerContext, view: StorageView, nonce: object) -> None:
     """Take a nonce, once. Raises Problem."""
-    refused = Problem("badNonce", "the nonce is unknown, too old or was used: try again with the one of this answer")
+    refused = Problem(
+        "badNonce", "the nonce is unknown, expired or already used: retry with the nonce in this response"
+    )
     try:
         given = jws.decoded(nonce, "nonce")
     except Problem:

@@ -42,12 +42,14 @@ async def make(asked: Asked) -> Answer:
     """Begin an order."""
     wanted = asked.message.members()
     if wanted.get("notBefore"):
-        raise malformed("notBefore cannot be chosen here: a certificate is valid at once")
+        raise malformed("notBefore is not supported: certificates are valid immediately")
     identifiers = _identifiers(wanted.get("identifiers"))
     check_names(asked.directory.role, identifiers)
     folder = f"acme/of/{asked.account_id}"
     if len(await asked.view.list(folder, limit=ORDERS_MAX)) >= ORDERS_MAX:
-        raise Problem("rateLimited", f"the account has begun {ORDERS_MAX} orders within some days: wait for a day")
+        raise Problem(
+            "rateLimited", f"the account has created {ORDERS_MAX} orders in the last few days: retry in a day"
+        )
     not_after = _end(asked, wanted.get("notAfter"))
     accounts.used(asked)
     expires, authorizations = asked.now + LIFE_S, []
@@ -86,7 +88,7 @@ async def finalize(asked: Asked) -> Answer:
     order_id, order = await _own(asked)
     status, _ = await _status(asked, order)
     if status != store.READY:
-        raise Problem("orderNotReady", f"the order is {status}: all of its authorizations have to be valid first")
+        raise Problem("orderNotReady", f"the order is {status}: all its authorizations must be valid first")
     role = asked.directory.role
     check_names(role, order.identifiers)  # which may have changed since
     request = _request(jws.decoded(asked.message.members().get("csr"), "csr"))
@@ -98,9 +100,9 @@ async def finalize(asked: Asked) -> Answer:
     except InvalidArgument as error:
         raise Problem("badCSR", error.message) from None
     if keys.public_der(public) == jws.der_of(asked.key):
-        raise Problem("badCSR", "the certificate's key is that of the account: make another one for it")
+        raise Problem("badCSR", "the CSR uses the account key: generate a separate key for the certificate")
     if role.key_type != ANY_KEY and (kind != role.key_type or bits < role.key_bits):
-        raise Problem("badCSR", f"the role wants a key of type {role.key_type} with {role.key_bits} bits or more")
+        raise Problem("badCSR", f"the role requires a key of type {role.key_type} with at least {role.key_bits} bits")
     by_kind = {kind: tuple(value for one, value in order.identifiers if one == kind) for kind in ("dns", "ip")}
     places = {name: getattr(role, name) for name in SUBJECT}
     plan = Plan(
@@ -145,7 +147,7 @@ async def _own(asked: Asked) -> tuple[str, Order]:
     order_id = asked.ctx.fields["order"]
     order = await store.load(asked.view, "orders", order_id, Order)
     if order.account != asked.account_id:
-        raise Problem("unauthorized", "this is somebody else's order")
+        raise Problem("unauthorized", "the order belongs to another account")
     return order_id, order
 
 
@@ -154,7 +156,7 @@ async def _status(asked: Asked, order: Order) -> tuple[str, Mapping[str, Any] | 
     if order.certificate:
         return store.VALID, None
     if order.expires <= asked.now:
-        return store.INVALID, malformed("the order has ended: begin another one").shown
+        return store.INVALID, malformed("the order has expired: create a new order").shown
     found = [await store.load(asked.view, "authz", one, Authorization) for one in order.authorizations]
     for one in found:
         if one.status in (store.INVALID, store.DEACTIVATED):
@@ -183,25 +185,25 @@ async def _shown(asked: Asked, order_id: str, order: Order, status: int = 200) -
 
 def _identifiers(given: Any) -> tuple[tuple[str, str], ...]:
     if not isinstance(given, list) or not 0 < len(given) <= IDENTIFIERS_MAX:
-        raise malformed(f"identifiers is a list of 1 to {IDENTIFIERS_MAX}")
+        raise malformed(f"identifiers must be a list of 1 to {IDENTIFIERS_MAX} items")
     return tuple(dict.fromkeys(map(_identifier, given)))
 
 
 def _identifier(given: Any) -> tuple[str, str]:
     kind, value = (given.get("type"), given.get("value")) if isinstance(given, dict) else (None, None)
     if not isinstance(value, str) or kind not in ("dns", "ip"):
-        raise Problem("unsupportedIdentifier", "an identifier is of type dns or ip, and has a value")
+        raise Problem("unsupportedIdentifier", "each identifier must have the type dns or ip, and a value")
     found = _named(value)
     if kind == "ip":
         if found[0] != "ip" or "%" in value:
-            raise malformed("an identifier of type ip is no address")
+            raise malformed("an identifier of type ip must be an IP address")
         return found
     host = found[1].removeprefix("*.")
     numeric = host.rpartition(".")[2].isdigit()
     if found[0] != "dns" or "*" in host or numeric or not names.is_host(host) or len(found[1]) > _HOST_MAX:
-        raise Problem("rejectedIdentifier", "an identifier of type dns is no name of a host, nor *. before one")
+        raise Problem("rejectedIdentifier", "an identifier of type dns must be a host name, optionally preceded by *.")
     if any(len(label) > _LABEL_MAX for label in host.split(".")):
-        raise Problem("rejectedIdentifier", f"no part of a host's name has over {_LABEL_MAX} letters")
+        raise Problem("rejectedIdentifier", f"each label of a host name must have at most {_LABEL_MAX} characters")
     return found
 
 
@@ -219,7 +221,7 @@ def _request(der: bytes) -> x509.CertificateSigningRequest:
         pem = request.public_bytes(Encoding.PEM).decode()
         return forms.read_request(pem)
     except (*forms.UNREADABLE, InvalidArgument):
-        raise Problem("badCSR", "csr is no request that its own key has signed") from None
+        raise Problem("badCSR", "csr is not a valid CSR that is signed by its own key") from None
 
 
 def _wanted(request: x509.CertificateSigningRequest, order: Order) -> str:
@@ -232,7 +234,7 @@ def _wanted(request: x509.CertificateSigningRequest, order: Order) -> str:
     if common_name:
         asked.add(_named(common_name))
     if found.emails or found.uris or found.others or asked != set(order.identifiers):
-        raise Problem("badCSR", "csr asks for other names than the order")
+        raise Problem("badCSR", "the names in csr differ from the order's identifiers")
     return common_name
 
 

@@ -32,47 +32,55 @@ from holdfast.proto.errors import InvalidArgument
 _POLICIES = ("not-required", "new-account-required", "always-required")
 
 CONFIG: Mapping[str, Field] = {
-    "enabled": Boolean("Whether ACME is served."),
-    "allowed_issuers": Texts("The issuers that may sign for it, by id or name; * for all.", default=None),
-    "allowed_roles": Texts("The roles that it may be used with; * for all, and for no role.", default=None),
-    "allow_role_ext_key_usage": Boolean("Whether certificates are for what the role says, and not for servers only."),
-    "default_directory_policy": Text(
-        "What the directory without a role signs: sign-verbatim, role:NAME, or forbid.", default=None
+    "enabled": Boolean("Enable ACME."),
+    "allowed_issuers": Texts("The issuers that ACME may use, by id or name. * allows all.", default=None),
+    "allowed_roles": Texts(
+        "The roles that ACME may use. * allows all, and also the directory without a role.", default=None
     ),
-    "dns_resolver": Text("The DNS server that is asked, as ADDRESS:PORT; the node's own when empty.", default=None),
-    "eab_policy": Text("Who needs an external account: new accounts, all, or none.", choices=_POLICIES, default=None),
-    "max_ttl": Duration("How long its certificates are valid at most."),
+    "allow_role_ext_key_usage": Boolean("Use the role's extended key usages instead of only server authentication."),
+    "default_directory_policy": Text(
+        "The policy of the directory without a role: sign-verbatim, role:NAME or forbid.", default=None
+    ),
+    "dns_resolver": Text(
+        "The DNS server for validation, as ADDRESS:PORT. If empty, the node's resolver is used.", default=None
+    ),
+    "eab_policy": Text(
+        "Which accounts require an external account binding (EAB): new accounts, all, or none.",
+        choices=_POLICIES,
+        default=None,
+    ),
+    "max_ttl": Duration("The maximum validity period of ACME certificates."),
     "allowed_addresses": Networks(
-        "The networks that hosts may be in which are asked; all but loopback, the link and groups when empty.",
+        "The networks that validation may connect to. If empty, all except loopback, link-local and multicast.",
         default=None,
     ),
 }
 _MESSAGE: Mapping[str, Field] = {
     name: Text(help_, bytes_max=256 * 1024)
     for name, help_ in (
-        ("protected", "The header, in base64url."),
-        ("payload", "What is asked for, in base64url; empty to read something."),
-        ("signature", "Of both, in base64url."),
+        ("protected", "The protected JWS header, in base64url."),
+        ("payload", "The JWS payload, in base64url. Empty for a POST-as-GET request."),
+        ("signature", "The JWS signature, in base64url."),
     )
 }
 _CAPTURES = {
     "issuer": "An issuer's id or name.", "role": "The name of the role.", "account": "The account's id.",
     "order": "The order's id.", "authorization": "The authorization's id.", "challenge": "http-01 or dns-01.",
-    "binding": "Its id.",
+    "binding": "The id of the EAB key.",
 }  # fmt: skip
 _DIRECTORIES = ("acme", "roles/{role}/acme", "issuer/{issuer}/acme", "issuer/{issuer}/roles/{role}/acme")
 
 _SIGNED = {
-    "new-account": (signed(accounts.make, jwk=True, kid=False), "Make an account, or find that of a key."),
-    "account/{account}": (signed(accounts.change), "Read or change an account."),
-    "key-change": (signed(accounts.change_key), "Give an account another key."),
-    "new-order": (signed(orders.make), "Begin an order."),
+    "new-account": (signed(accounts.make, jwk=True, kid=False), "Create an account, or find the account of a key."),
+    "account/{account}": (signed(accounts.change), "Read or update an account."),
+    "key-change": (signed(accounts.change_key), "Change an account's key."),
+    "new-order": (signed(orders.make), "Create an order."),
     "orders": (signed(orders.of_account), "List an account's orders."),
     "order/{order}": (signed(orders.read), "Read an order."),
-    "order/{order}/finalize": (signed(orders.finalize), "Have a request signed."),
-    "order/{order}/cert": (signed(orders.certificate), "Read the certificate."),
-    "authorization/{authorization}": (signed(challenges.read), "Read an authorization, or give it up."),
-    "challenge/{authorization}/{challenge}": (signed(challenges.respond), "Have a challenge looked at."),
+    "order/{order}/finalize": (signed(orders.finalize), "Finalize an order with a CSR."),
+    "order/{order}/cert": (signed(orders.certificate), "Download an order's certificate."),
+    "authorization/{authorization}": (signed(challenges.read), "Read or deactivate an authorization."),
+    "challenge/{authorization}/{challenge}": (signed(challenges.respond), "Request the validation of a challenge."),
     "revoke-cert": (signed(revoking.revoke, jwk=True), "Revoke a certificate."),
 }
 
@@ -81,23 +89,27 @@ def paths() -> Iterator[PathSpec]:
     """All of them."""
     yield _path(
         "config/acme",
-        "How ACME is served.",
+        "The ACME configuration.",
         {
-            Operation.READ: OperationSpec(read_config, "Read it."),
-            Operation.UPDATE: OperationSpec(write_config, "Change it.", CONFIG),
+            Operation.READ: OperationSpec(read_config, "Read the ACME configuration."),
+            Operation.UPDATE: OperationSpec(write_config, "Update the ACME configuration.", CONFIG),
         },
     )
-    keys = {Operation.LIST: OperationSpec(accounts.bindings, "List their ids.")}
-    yield _path("eab", "Keys of external accounts that were not used.", keys)
-    gone = {Operation.DELETE: OperationSpec(accounts.remove_binding, "Delete it.")}
-    yield _path("eab/{binding}", "The key of an external account.", gone)
+    keys = {Operation.LIST: OperationSpec(accounts.bindings, "List the ids of unused EAB keys.")}
+    yield _path("eab", "Unused external account binding (EAB) keys.", keys)
+    gone = {Operation.DELETE: OperationSpec(accounts.remove_binding, "Delete an EAB key.")}
+    yield _path("eab/{binding}", "An external account binding (EAB) key.", gone)
     for base in _DIRECTORIES:
-        shown = {Operation.READ: OperationSpec(directory.show, "Read where everything is.")}
-        yield _path(f"{base}/directory", "A directory of ACME.", shown, public=True)
-        nonce = {Operation.READ: OperationSpec(directory.new_nonce, "Have one.")}
-        yield _path(f"{base}/new-nonce", "Nonces, for one request each.", nonce, public=True)
-        bound = {Operation.UPDATE: OperationSpec(accounts.new_binding, "Have one made.")}
-        yield _path(f"{base}/new-eab", "Keys that bind an account of ACME to whoever was given one.", bound)
+        shown = {Operation.READ: OperationSpec(directory.show, "Read the URLs of the ACME endpoints.")}
+        yield _path(f"{base}/directory", "An ACME directory.", shown, public=True)
+        nonce = {Operation.READ: OperationSpec(directory.new_nonce, "Get a new nonce.")}
+        yield _path(f"{base}/new-nonce", "Single-use ACME nonces.", nonce, public=True)
+        bound = {Operation.UPDATE: OperationSpec(accounts.new_binding, "Create an EAB key.")}
+        yield _path(
+            f"{base}/new-eab",
+            "Creates external account binding (EAB) keys, which authorize a client to create an ACME account.",
+            bound,
+        )
         for pattern, (handler, help_) in _SIGNED.items():
             served = {Operation.UPDATE: OperationSpec(handler, help_, _MESSAGE, in_turn=False)}
             yield _path(f"{base}/{pattern}", f"ACME: {help_}", served, public=True)
@@ -122,27 +134,27 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
     changed = msgspec.structs.replace(before, **{name: one for name, one in ctx.data.items() if one is not None})
     for name in ("allowed_roles", "allowed_issuers"):
         if not getattr(changed, name):
-            raise InvalidArgument(f"{name} names none: say *, or enabled=false", field=name)
+            raise InvalidArgument(f"{name} must not be empty: use * to allow all, or set enabled=false", field=name)
     if changed.dns_resolver:
         _check_server(changed.dns_resolver)
     if not changed.max_ttl:
-        raise InvalidArgument("max_ttl is above 0", field="max_ttl")
+        raise InvalidArgument("max_ttl must be greater than 0", field="max_ttl")
     policy = changed.default_directory_policy
     named = policy.removeprefix("role:") if policy.startswith("role:") else ""
     if not named and policy not in ("sign-verbatim", "forbid"):
         raise InvalidArgument(
-            "default_directory_policy is sign-verbatim, role:NAME or forbid", field="default_directory_policy"
+            "default_directory_policy must be sign-verbatim, role:NAME or forbid", field="default_directory_policy"
         )
     roles = {*(() if changed.allowed_roles == store.ANY else changed.allowed_roles), *((named,) if named else ())}
     for role in roles:
         if await records.find(view, f"roles/{role}", Role) is None:
-            raise InvalidArgument("there is no such role: make it at roles/<name> first", field="allowed_roles")
+            raise InvalidArgument("the role does not exist: create it at roles/<name> first", field="allowed_roles")
     if named and changed.allowed_roles != store.ANY and named not in changed.allowed_roles:
-        raise InvalidArgument("the role of default_directory_policy is none of allowed_roles", field="allowed_roles")
+        raise InvalidArgument("the role in default_directory_policy is not in allowed_roles", field="allowed_roles")
     there = await records.index(view)
     for issuer in () if changed.allowed_issuers == store.ANY else changed.allowed_issuers:
         if not records.resolve(there.issuers, issuer, there.issuer):
-            raise InvalidArgument("allowed_issuers names one that is not there", field="allowed_issuers")
+            raise InvalidArgument("allowed_issuers names an issuer that does not exist", field="allowed_issuers")
     if changed.enabled:
         if missing := _missing(changed, (await records.settings(view)).path):
             raise InvalidArgument(missing[0], field="enabled")
@@ -154,7 +166,7 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
 def _missing(config: Config, path: str) -> tuple[str, ...]:
     if path or not config.enabled:
         return ()
-    return ("clients need the mount's address: write path=https://HOST:8200/v1/MOUNT to config/cluster",)
+    return ("clients need the mount's URL: write path=https://HOST:8200/v1/MOUNT to config/cluster",)
 
 
 def _check_server(text: str) -> None:
@@ -164,4 +176,6 @@ def _check_server(text: str) -> None:
         if not 0 < int(port) < 65536:
             raise ValueError
     except ValueError:
-        raise InvalidArgument("dns_resolver is an address with its port: 10.0.0.2:53", field="dns_resolver") from None
+        raise InvalidArgument(
+            "dns_resolver must be an IP address with a port, such as 10.0.0.2:53", field="dns_resolver"
+        ) from None

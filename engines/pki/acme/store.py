@@ -120,7 +120,7 @@ def new_id(ctx: HandlerContext) -> str:
 def place(folder: str, name: str) -> str:
     """Where an order or an authorization is. Raises Problem for what is no id."""
     if not _ID.fullmatch(name):
-        raise malformed("there is none of this id")
+        raise malformed("no resource with this id exists")
     return f"acme/{folder}/{name.replace('-', '/')}"
 
 
@@ -128,7 +128,7 @@ async def load(view: StorageView, folder: str, name: str, kind: type[T]) -> T:
     """An order or an authorization. Raises Problem."""
     found = await records.find(view, place(folder, name), kind)
     if found is None:
-        raise malformed("there is none of this id: it may have ended days ago")
+        raise malformed("no resource with this id exists: it may have expired")
     return found
 
 

@@ -127,7 +127,7 @@ async def authorize(ctx: HandlerContext, view: StorageView, policy: Policy) -> s
 async def check_allowed(ctx: HandlerContext, role: str) -> None:
     """Raise PermissionDenied unless the caller may issue by a role."""
     if not await ctx.allows(Operation.UPDATE, f"issue/{role}"):
-        raise PermissionDenied("permission denied: the token's policies do not allow to issue by this role")
+        raise PermissionDenied("permission denied: issuing with this role requires update on issue/<role>")
 
 
 async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:
@@ -138,7 +138,7 @@ async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:
     name = named.role if named else issuer
     role = await records.find(view, f"roles/{name}", Role)
     if role is None:
-        raise InvalidArgument("the policy names no issuer that is known: make a role of its name", field="issuer")
+        raise InvalidArgument("the policy's issuer is unknown: create a role with that name", field="issuer")
     return name, role
 
 
@@ -165,7 +165,7 @@ def subject_of(text: str) -> Subject:
         member = _PARTS.get(name.strip().upper())
         if not equals or member is None:
             raise InvalidArgument(
-                f"subject must be such as CN=www.example.com, O=Example; it may have {', '.join(_PARTS)}",
+                f"subject must look like CN=www.example.com, O=Example; the allowed attributes are {', '.join(_PARTS)}",
                 field="subject",
             )
         found.setdefault(member, []).append(_TEXT.sub(r"\1", value.strip().strip('"')))

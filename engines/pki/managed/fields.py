@@ -23,53 +23,65 @@ BITS_MAX = 4096
 
 POLICY: Mapping[str, Field] = {
     "issuer": Text(
-        f'Who signs: the mount\'s role of this name, "{SELF}" for the key itself, or "{UNKNOWN}" for somebody who is'
-        " sent a request.",
+        f'The name of the role that signs, "{SELF}" for a self-signed certificate, or "{UNKNOWN}" for an'
+        " external CA that receives a CSR.",
         default=None,
     ),
-    "subject": Text("Such as CN=www.example.com, O=Example.", default=None),
-    "alt_names": Texts("Other hosts and mail addresses.", default=None),
-    "ip_sans": Texts("IP addresses.", default=None),
+    "subject": Text("The subject, such as CN=www.example.com, O=Example.", default=None),
+    "alt_names": Texts("DNS and email subject alternative names.", default=None),
+    "ip_sans": Texts("IP subject alternative names.", default=None),
     "uri_sans": Texts("URIs.", default=None),
-    "other_sans": Texts("Other names, as OID;UTF8:TEXT.", default=None),
-    "key_type": Text("Of the key.", choices=("rsa", "ec"), default=None),
-    "key_bits": Integer("Its size; the usual one when 0.", maximum=BITS_MAX),
-    "reuse_key": Boolean("Whether the next version has the same key."),
-    "exportable": Boolean("Whether the key can be read with the certificate."),
-    "hsm": Boolean("Whether the key is made in the nodes' hardware security module, and stays there."),
-    "content_type": Text("How both are read.", choices=(PEM, PKCS12), default=None),
-    "months": Integer("How long a version is valid.", minimum=1, maximum=MONTHS_MAX),
-    "key_usage": Texts("What the key may do. Of self-signed ones; else the role says.", default=None),
-    "purposes": Texts("What it is for, by object id. Of self-signed ones, too.", default=None),
-    "renewed_days_before": Integer("How many days before its end the next version is made.", maximum=36_500),
-    "renewed_at_percent": Integer("After which part of its time, instead.", maximum=99),
+    "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT.", default=None),
+    "key_type": Text("The type of the key.", choices=("rsa", "ec"), default=None),
+    "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", maximum=BITS_MAX),
+    "reuse_key": Boolean("Reuse the key for the next version."),
+    "exportable": Boolean("Allow reading the private key with the certificate."),
+    "hsm": Boolean("Generate the key in the HSM, which it never leaves."),
+    "content_type": Text(
+        "The format in which the certificate and its key are returned.", choices=(PEM, PKCS12), default=None
+    ),
+    "months": Integer("The validity period of a version, in months.", minimum=1, maximum=MONTHS_MAX),
+    "key_usage": Texts(
+        "The key usages of a self-signed certificate. Otherwise the role determines them.", default=None
+    ),
+    "purposes": Texts("The extended key usages of a self-signed certificate, as OIDs.", default=None),
+    "renewed_days_before": Integer("Renew the certificate this many days before it expires.", maximum=36_500),
+    "renewed_at_percent": Integer(
+        "Renew the certificate after this percentage of its lifetime, instead of renewed_days_before.", maximum=99
+    ),
 }
 VERSION: Mapping[str, Field] = {
     "enabled": Boolean("Whether the version can be read with its key."),
-    "tags": Metadata("Notes of its owner's.", count_max=15, key_bytes_max=512, value_bytes_max=512),
+    "tags": Metadata("Key-value pairs for the owner's own use.", count_max=15, key_bytes_max=512, value_bytes_max=512),
 }
 CREATE: Mapping[str, Field] = {**POLICY, **VERSION}
 IMPORT: Mapping[str, Field] = {
     "bundle": Text(
-        "The certificate with its key and those above: PEM, or it or PKCS #12 in base64.",
+        "The certificate with its private key and CA chain: PEM, or base64 of PEM or PKCS #12.",
         bytes_max=forms.PEM_BYTES_MAX, required=True, secret=True,
     ),
-    "password": Text("Of PKCS #12.", secret=True),
+    "password": Text("The password of a PKCS #12 bundle.", secret=True),
     **CREATE,
 }  # fmt: skip
 PRIVATE: Mapping[str, Field] = {
-    "without_key": Boolean("Whether the certificate comes alone where its key stays here.", default=False)
+    "without_key": Boolean("Return only the certificate if its key is not exportable.", default=False)
 }
 MERGE: Mapping[str, Field] = {
-    "certificates": Text("The certificate and those above, PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True),
+    "certificates": Text(
+        "The signed certificate and its CA chain, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True
+    ),
     **VERSION,
 }
-PERSON: Mapping[str, Field] = {"email": Text("Mail."), "name": Text("Name."), "phone": Text("Telephone.")}
+PERSON: Mapping[str, Field] = {
+    "email": Text("The email address."),
+    "name": Text("The person's name."),
+    "phone": Text("The phone number."),
+}
 ISSUER: Mapping[str, Field] = {
-    "role": Text("The role that signs; the one of the same name by default."),
-    "provider": Text("A note."),
-    "organization": Text("A note."),
-    "enabled": Boolean("Whether it signs."),
+    "role": Text("The role that signs. Defaults to the role with the issuer's name."),
+    "provider": Text("Informational only."),
+    "organization": Text("Informational only."),
+    "enabled": Boolean("Whether the issuer may sign."),
 }
 
 _USUAL_USAGE = ("digitalSignature", "keyEncipherment")
@@ -92,7 +104,7 @@ def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
         raise InvalidArgument("subject is missing: send one, such as CN=www.example.com", field="subject")
     keys.bits_of(policy.key_type, policy.key_bits)
     if policy.hsm and data["exportable"]:
-        raise InvalidArgument("a key in the HSM is never exportable", field="exportable")
+        raise InvalidArgument("a key in the HSM cannot be exportable", field="exportable")
     return msgspec.structs.replace(policy, exportable=False) if policy.hsm else policy
 
 

@@ -38,7 +38,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     policy = policy_of(ctx.data, before.policy if before else None)
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
     if before is not None and before.pending is not None and before.pending.status == IN_PROGRESS:
-        raise FailedPrecondition("a version is being made already: merge its certificate, or cancel it first")
+        raise FailedPrecondition("a version is already pending: merge its certificate, or cancel it first")
     if policy.hsm:
         return await hsm_keys.create(hsm, ctx, view, before, managed)
     reused = await store.key_of(view, before, before.latest) if before and before.latest and policy.reuse_key else None
@@ -90,12 +90,12 @@ async def merge(ctx: HandlerContext, view: StorageView) -> Response:
     name, before = ctx.fields["name"], await store.load(ctx, view)
     pending = before.pending
     if pending is None or pending.status != IN_PROGRESS:
-        raise FailedPrecondition("nothing is pending here: ask for a certificate first")
+        raise FailedPrecondition("no version is pending: request a certificate first")
     certificates = forms.read_certificates(ctx.data["certificates"], "certificates")
     public = keys.public_der(x509.load_der_x509_csr(pending.request).public_key())
     leaf = next((one for one in certificates if keys.public_der(one.public_key()) == public), None)
     if leaf is None:
-        raise InvalidArgument("none of the certificates is for the key that is pending here", field="certificates")
+        raise InvalidArgument("none of the certificates matches the key of the pending version", field="certificates")
     ordered = [leaf, *(one for one in certificates if one is not leaf)]
     version = version_of(ctx, *_encoded(ordered), ctx.data["tags"] or pending.tags)
     enabled = pending.enabled and ctx.data["enabled"] is not False
@@ -141,7 +141,8 @@ async def private(ctx: HandlerContext, view: StorageView) -> Response:
     stays = not (policy.exportable and version.exportable)
     if stays and not ctx.data["without_key"]:
         raise FailedPrecondition(
-            "the key of this certificate stays here: its policy says exportable=false, or did when the key was made"
+            "the certificate's key is not exportable: its policy has exportable=false, or had it when the key"
+            " was generated"
         )
     key = b"" if stays else await store.key_of(view, managed, number)
     value = await ctx.compute(
@@ -194,7 +195,7 @@ async def read_pending(ctx: HandlerContext, view: StorageView) -> Response:
     """What became of the latest request for a version."""
     pending = (await store.load(ctx, view)).pending
     if pending is None:
-        raise NotFound("nothing is pending here")
+        raise NotFound("no version is pending")
     return Response(data=store.shown_pending(ctx.fields["name"], pending))
 
 
@@ -202,7 +203,7 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
     """Give what is pending up."""
     before = await store.load(ctx, view)
     if before.pending is None or before.pending.status != IN_PROGRESS:
-        raise FailedPrecondition("nothing is pending here that could be given up")
+        raise FailedPrecondition("no pending version exists that could be cancelled")
     pending = msgspec.structs.replace(before.pending, status=CANCELLED)
     store.save(view, ctx.fields["name"], before, msgspec.structs.replace(before, pending=pending))
     return Response(data=store.shown_pending(ctx.fields["name"], pending))
@@ -212,7 +213,7 @@ async def forget(ctx: HandlerContext, view: StorageView) -> Response:
     """Remove what is pending, with its key."""
     name, before = ctx.fields["name"], await store.load(ctx, view)
     if before.pending is None:
-        raise NotFound("nothing is pending here")
+        raise NotFound("no version is pending")
     shown_ = store.shown_pending(name, before.pending)
     store.leave_pending(view, before)
     if before.versions:
@@ -247,18 +248,18 @@ async def _bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certificate]]:
             text = data.decode()
         except (ValueError, binascii.Error):
             raise InvalidArgument(
-                "bundle is neither PEM nor PKCS #12 in base64 that this password opens", field="bundle"
+                "bundle is neither PEM nor base64 of a PKCS #12 file that this password decrypts", field="bundle"
             ) from None
     found = forms.blocks(text, "bundle")
     private = [block for what, block in found if what.endswith("PRIVATE KEY")]
     if len(private) != 1:
-        raise InvalidArgument("bundle must hold one private key", field="bundle")
+        raise InvalidArgument("bundle must contain exactly one private key", field="bundle")
     key = await ctx.compute(keys.read_pem, private[0], "bundle")
     public = keys.public_of(key)
     certificates = forms.read_certificates(text, "bundle")
     own = [one for one in certificates if keys.public_der(one.public_key()) == public]
     if not own:
-        raise InvalidArgument("none of the certificates in the bundle is for its key", field="bundle")
+        raise InvalidArgument("none of the certificates in the bundle matches its private key", field="bundle")
     return key, [own[0], *(one for one in certificates if one is not own[0])]
 
 

@@ -118,9 +118,9 @@ def _kept(
     async def record(view: StorageView) -> None:
         there = await store.find(view, name)
         if (there and there.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
-            raise Conflict("another certificate has taken this name meanwhile, or it was purged: try again")
+            raise Conflict("the certificate was concurrently replaced or purged: retry")
         if there and (there.deleted or (there.pending and there.pending.status == IN_PROGRESS)):
-            raise Conflict("the certificate was deleted meanwhile, or another version begun: try again")
+            raise Conflict("the certificate was concurrently deleted, or another version was started: retry")
         view.delete(f"{LEFTOVER}/{leftover}")
         after = managed if there is None else store.with_policy(ctx, there, managed.policy, managed.role)
         after, answer = await finish(view, after, which, done[0])
@@ -194,7 +194,7 @@ def _certificate(version: Version) -> x509.Certificate:
 def _kind(policy: Policy) -> str:
     bits = keys.bits_of(policy.key_type, policy.key_bits)
     if bits == 224:
-        raise InvalidArgument("keys in the HSM have 256, 384 or 521 bits", field="key_bits")
+        raise InvalidArgument("an EC key in the HSM must have 256, 384 or 521 bits", field="key_bits")
     return f"rsa-{bits}" if policy.key_type == "rsa" else f"ecdsa-p{bits}"
 
 

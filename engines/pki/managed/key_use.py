@@ -62,14 +62,14 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Do one of `OPERATIONS` with the key of a version."""
     operation, data = ctx.fields["operation"], ctx.data
     if operation not in OPERATIONS:
-        raise InvalidArgument(f"a key is used to {', '.join(OPERATIONS)}", field="operation")
+        raise InvalidArgument(f"operation must be one of {', '.join(OPERATIONS)}", field="operation")
     managed = await store.load(ctx, view)
     number = number_of(managed, data["version"])
     version = managed.versions[number]
     certificate = x509.load_der_x509_certificate(version.certificate)
     _attributes(version).check(operation, ctx.now)
     if operation not in _operations(certificate):
-        raise FailedPrecondition(f"its certificate does not let this key {operation}: see the key usage there")
+        raise FailedPrecondition(f"the certificate's key usage does not allow the operation {operation}")
     jose.check_algorithm(kind_of(version), operation, data["algorithm"])
     found = {"id": id_of(managed.id, number), "version": number}
     public, given = keys.public_der(certificate.public_key()), (data["value"], data["algorithm"])

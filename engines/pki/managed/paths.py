@@ -19,10 +19,10 @@ _CAPTURES = {
     "operation": f"One of {', '.join(OPERATIONS)}.",
 }
 _LIST_VERSIONS = {
-    "after": Integer("The last of the page before.", default=0),
+    "after": Integer("The last version number of the previous page.", default=0),
     "limit": Limit("The maximum number of versions to return. If omitted, 0 or negative, all are returned."),
 }
-_LIST = {**PAGING, "deleted": Boolean("Whether deleted ones are listed, or the others.", default=False)}
+_LIST = {**PAGING, "deleted": Boolean("List deleted certificates instead of active ones.", default=False)}
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
@@ -40,7 +40,7 @@ def _path(pattern: str, help_: str, *, captures: dict[str, str] | None = None, *
     )
 
 
-_ISSUER = {"name": "The name that policies have for it."}
+_ISSUER = {"name": "The issuer name that certificate policies use."}
 
 
 def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
@@ -49,43 +49,45 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         RULES_PATH,
         _path(
             "certificates",
-            "The certificates that the mount keeps.",
-            list=OperationSpec(handlers.listed, "List them, each with its newest version.", _LIST),
+            "The managed certificates.",
+            list=OperationSpec(handlers.listed, "List the managed certificates, each with its latest version.", _LIST),
         ),
         _path(
             "certificates/{name}",
-            "A certificate that the mount keeps with its key, and renews.",
-            update=OperationSpec(partial(handlers.create, hsm), "Make a version, by a policy.", CREATE),
-            delete=OperationSpec(recovery.delete, "Delete it so that it can be brought back."),
-            list=OperationSpec(handlers.versions, "List its versions.", _LIST_VERSIONS),
+            "A managed certificate, which the mount stores with its key and renews.",
+            update=OperationSpec(
+                partial(handlers.create, hsm), "Create a version of the certificate from a policy.", CREATE
+            ),
+            delete=OperationSpec(recovery.delete, "Soft-delete the certificate."),
+            list=OperationSpec(handlers.versions, "List the versions.", _LIST_VERSIONS),
         ),
         _path(
             "certificates/{name}/{version}",
-            "A version of it.",
-            read=OperationSpec(handlers.read, "Read it, without its key."),
-            update=OperationSpec(handlers.update, "Change what is said of it.", VERSION),
+            "A version of a managed certificate.",
+            read=OperationSpec(handlers.read, "Read the certificate, without its private key."),
+            update=OperationSpec(handlers.update, "Update the version's attributes.", VERSION),
         ),
         _path(
             "private/{name}/{version}",
-            "A version of a certificate with its key.",
-            read=OperationSpec(handlers.private, "Read both.", PRIVATE),
+            "A version of a managed certificate with its private key.",
+            read=OperationSpec(handlers.private, "Read the certificate and its private key.", PRIVATE),
         ),
         _path(
             "keys/{name}",
-            "A certificate's key, which stays here.",
-            list=OperationSpec(key_use.listed, "List its versions.", _LIST_VERSIONS),
+            "The key of a managed certificate.",
+            list=OperationSpec(key_use.listed, "List the versions.", _LIST_VERSIONS),
         ),
         _path(
             "keys/{name}/{version}",
             "A version of a certificate's key.",
-            read=OperationSpec(key_use.read, "Read it, without secrets."),
+            read=OperationSpec(key_use.read, "Read the public key and its attributes."),
         ),
         _path(
             "jose/{operation}/{name}",
-            "Uses a certificate's key as JSON Web Algorithms say.",
+            "Cryptographic operations with a certificate's key, using JSON Web Algorithms (RFC 7518).",
             update=OperationSpec(
                 partial(key_use.use, hsm),
-                "Sign, decrypt and more, as far as the certificate allows.",
+                "Perform an operation, such as sign or decrypt, that the certificate's key usage allows.",
                 USE,
                 in_turn=False,
                 reads=True,
@@ -93,66 +95,66 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         ),
         _path(
             "policies/{name}",
-            "How versions of a certificate are made.",
-            read=OperationSpec(handlers.read_policy, "Read it."),
-            update=OperationSpec(handlers.write_policy, "Change it.", POLICY),
+            "The policy by which versions of a certificate are created.",
+            read=OperationSpec(handlers.read_policy, "Read the policy."),
+            update=OperationSpec(handlers.write_policy, "Update the policy.", POLICY),
         ),
         _path(
             "pending/{name}",
-            "The latest request for a version.",
-            read=OperationSpec(handlers.read_pending, "Read it, with its signing request."),
-            update=OperationSpec(handlers.cancel, "Give it up."),
-            delete=OperationSpec(handlers.forget, "Remove it."),
+            "The latest request to create a version.",
+            read=OperationSpec(handlers.read_pending, "Read the pending request and its CSR."),
+            update=OperationSpec(handlers.cancel, "Cancel the pending request."),
+            delete=OperationSpec(handlers.forget, "Delete the pending request."),
         ),
         _path(
             "merge/{name}",
-            "Completes a version that somebody else has signed.",
-            update=OperationSpec(handlers.merge, "Bring its certificate.", MERGE),
+            "Completes a pending version that an external CA has signed.",
+            update=OperationSpec(handlers.merge, "Merge the signed certificate with the pending key.", MERGE),
         ),
         _path(
             "import/{name}",
-            "Brings a certificate with its key.",
-            update=OperationSpec(partial(handlers.bring, hsm), "Make a version of it.", IMPORT),
+            "Imports a certificate with its private key.",
+            update=OperationSpec(partial(handlers.bring, hsm), "Import the certificate as a new version.", IMPORT),
         ),
         _path(
             "deleted/{name}",
             "A deleted certificate.",
-            read=OperationSpec(recovery.read, "Read it, without its key."),
-            delete=OperationSpec(recovery.purge, "Remove it for good."),
+            read=OperationSpec(recovery.read, "Read the certificate, without its private key."),
+            delete=OperationSpec(recovery.purge, "Permanently remove the deleted certificate."),
         ),
         _path(
             "recover/{name}",
             "Recovers a deleted certificate.",
-            update=OperationSpec(recovery.recover, "Bring it back."),
+            update=OperationSpec(recovery.recover, "Recover the deleted certificate."),
         ),
         _path(
             "backup/{name}",
-            "Backs a certificate up with its keys.",
-            read=OperationSpec(recovery.back_up, "Back it up, readable to this mount only.", writes=True),
+            "Backs up a certificate with its keys.",
+            read=OperationSpec(recovery.back_up, "Create a backup that only this mount can decrypt.", writes=True),
         ),
         _path(
             "restore",
             "Restores a certificate.",
-            update=OperationSpec(recovery.restore, "Make it of a backup.", recovery.RESTORE),
+            update=OperationSpec(recovery.restore, "Restore a certificate from a backup.", recovery.RESTORE),
         ),
         _path(
             "contacts",
-            "Who cares for the certificates.",
-            read=OperationSpec(register.read_contacts, "Read who."),
-            update=OperationSpec(register.write_contacts, "Name others in their place.", register.CONTACTS),
-            delete=OperationSpec(register.delete_contacts, "Name nobody."),
+            "The contacts for the managed certificates.",
+            read=OperationSpec(register.read_contacts, "Read the contacts."),
+            update=OperationSpec(register.write_contacts, "Replace the contacts.", register.CONTACTS),
+            delete=OperationSpec(register.delete_contacts, "Delete the contacts."),
         ),
         _path(
             "issuers",
-            "Names that policies have for roles.",
-            list=OperationSpec(register.issuers, "List them.", PAGING),
+            "The issuer names that certificate policies use for roles.",
+            list=OperationSpec(register.issuers, "List the issuer names.", PAGING),
         ),
         _path(
             "issuers/{name}",
-            "A name that policies have for a role.",
+            "An issuer name that maps to a role.",
             captures=_ISSUER,
-            read=OperationSpec(register.read_issuer, "Read it."),
-            update=OperationSpec(register.write_issuer, "Make or change it.", ISSUER),
-            delete=OperationSpec(register.delete_issuer, "Remove it."),
+            read=OperationSpec(register.read_issuer, "Read the issuer name's settings."),
+            update=OperationSpec(register.write_issuer, "Create or update the issuer name.", ISSUER),
+            delete=OperationSpec(register.delete_issuer, "Delete the issuer name."),
         ),
     )

@@ -17,7 +17,11 @@ from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgu
 _SEALED_UNDER = "backup-key"
 _KIND = "certificate"
 
-RESTORE = {"backup": Base64("What `backup` gave.", bytes_max=BACKUP_BYTES_MAX, required=True, secret=True)}
+RESTORE = {
+    "backup": Base64(
+        "The value that managed/backup/<name> returned.", bytes_max=BACKUP_BYTES_MAX, required=True, secret=True
+    )
+}
 
 
 class _Backup(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,7 +37,7 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
     """Delete a certificate so that it can be brought back."""
     name, before, held = ctx.fields["name"], await store.load(ctx, view), await rules(view)
     if not before.versions:
-        raise FailedPrecondition("it has no version yet: remove what is pending instead")
+        raise FailedPrecondition("the certificate has no version yet: delete its pending request instead")
     deleted = msgspec.structs.replace(
         before, deleted=ctx.now, purged=held.purged(ctx.now), protected=held.purge_protection
     )
@@ -59,7 +63,9 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
     """Remove one for good."""
     deleted = await _load(ctx, view)
     if deleted.protected:
-        raise FailedPrecondition("this certificate is under purge protection: it is removed when its time is over")
+        raise FailedPrecondition(
+            "this certificate is under purge protection: it is removed when its recovery window has passed"
+        )
     store.remove(view, ctx.fields["name"], deleted)
     return Response()
 
@@ -81,12 +87,14 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     try:
         found = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
-        raise InvalidArgument("this backup was made by a newer version: upgrade this node", field="backup") from None
+        raise InvalidArgument(
+            "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
+        ) from None
     await check_may_create(ctx, f"managed/certificates/{found.name}")
     there = await store.find(view, found.name)
     if there is not None:
         raise AlreadyExists(
-            "there is a certificate of this name: delete and purge it first",
+            "a certificate with this name already exists: delete and purge it first",
             details=store.DELETED if there.deleted else None,
         )
     for number, private in found.keys.items():
@@ -98,5 +106,5 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
 async def _load(ctx: HandlerContext, view: StorageView) -> Managed:
     found = await store.find(view, ctx.fields["name"])
     if found is None or found.deleted is None:
-        raise NotFound("there is no deleted certificate of this name")
+        raise NotFound("no deleted certificate with this name exists")
     return found

@@ -18,14 +18,14 @@ from holdfast.proto.errors import NotFound
 
 _CONTACTS, _ISSUERS = "managed-contacts", "managed-issuers"
 
-CONTACTS = {"contacts": Objects("All of them.", members=PERSON, count_max=100)}
+CONTACTS = {"contacts": Objects("The complete list of contacts.", members=PERSON, count_max=100)}
 
 
 async def read_contacts(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
     """Who cares for the certificates."""
     found = await records.find(view, _CONTACTS, Contacts)
     if found is None:
-        raise NotFound("nobody is named")
+        raise NotFound("no contacts are configured")
     return Response(data={"contacts": [msgspec.to_builtins(person) for person in found.people]})
 
 
@@ -84,7 +84,7 @@ async def delete_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 async def _load(ctx: HandlerContext, view: StorageView) -> NamedIssuer:
     found = await records.find(view, f"{_ISSUERS}/{ctx.fields['name']}", NamedIssuer)
     if found is None:
-        raise NotFound("there is no issuer of this name")
+        raise NotFound("no issuer with this name exists")
     return found
 
 

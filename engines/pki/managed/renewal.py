@@ -60,7 +60,9 @@ async def _renew(
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
             version = await certified(ctx, view, before, private, current.tags)
         if version.ends <= current.ends:
-            raise FailedPrecondition("its issuer signs for no longer than it is valid already: renew the issuer")
+            raise FailedPrecondition(
+                "a renewed certificate would not expire later than the current one: renew the issuer"
+            )
         managed = before.with_version(msgspec.structs.replace(version, exportable=exportable))
     except (InvalidArgument, FailedPrecondition, Unavailable, Unimplemented) as error:
         log.warning("certificate_renewal_failed", problem=error.reason)

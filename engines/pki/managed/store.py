@@ -29,7 +29,7 @@ async def load(ctx: HandlerContext, view: StorageView) -> Managed:
     """The certificate that a request is about. Raises NotFound, for a deleted one as well."""
     found = await find(view, ctx.fields["name"])
     if found is None or found.deleted is not None or not (found.versions or found.pending):
-        raise NotFound("there is no certificate of this name", details=DELETED if found and found.deleted else None)
+        raise NotFound("no certificate with this name exists", details=DELETED if found and found.deleted else None)
     return found
 
 
@@ -55,10 +55,10 @@ def save_key(view: StorageView, managed: Managed, number: int, private: bytes, k
 async def key_of(view: StorageView, managed: Managed, number: int) -> bytes:
     """The key of a version, PKCS #8. Raises NotFound, and FailedPrecondition for one in the HSM."""
     if number in managed.versions and managed.versions[number].hsm:
-        raise FailedPrecondition("the key of this certificate is in the hardware security module and never leaves it")
+        raise FailedPrecondition("the certificate's key is in the HSM and cannot be exported")
     found = await records.find(view, f"{KEYS}/{managed.id}/{number}", Key)
     if found is None:
-        raise NotFound("the certificate's key is not here")
+        raise NotFound("the certificate's private key is not stored in this mount")
     return found.private
 
 

@@ -55,7 +55,7 @@ def test_no_password_gets_into_a_dn() -> None:
 @pytest.mark.parametrize("what", ["random 8", "uuid", ".ExpirationTimeSeconds"])
 def test_a_dn_is_the_same_when_its_entry_is_removed(what: str) -> None:
     entries = ldif.parse(f"dn: cn={{{{.Username}}}}-{{{{{what}}}}}\nchangetype: delete", "deletion_ldif")
-    with pytest.raises(InvalidArgument, match=r"random in a dn|available fields"):
+    with pytest.raises(InvalidArgument, match=r"random value in a dn|available fields"):
         ldif.filled(entries, facts(Username="ada", ExpirationTimeSeconds="7"), "deletion_ldif")
 
 
@@ -192,7 +192,7 @@ async def test_an_account_that_is_being_lent_is_not_taken_back(directory: Unansw
 
     async def take_back() -> None:
         assert await rig.ask("update", "ldap/library/manage/team/check-in") == {"check_ins": []}
-        with pytest.raises(FailedPrecondition, match="being lent") as refused:
+        with pytest.raises(FailedPrecondition, match="check-out of an account is in progress") as refused:
             await rig.ask("update", "ldap/library/manage/team/check-in", {"service_account_names": "svc"})
         refusals.append(refused.value)
 
@@ -245,7 +245,7 @@ async def test_a_role_whose_accounts_would_stay_comes_with_a_warning(directory: 
     for deletion, stays in ((DELETION.replace("uid=", "UID = "), False), (DELETION.replace("people", "staff"), True)):
         role = {"creation_ldif": CREATION, "deletion_ldif": deletion}
         written = await rig.whole("update", "ldap/role/web", role)
-        assert any("those stay" in warning for warning in written.warnings) is stays
+        assert any("those entries remain" in warning for warning in written.warnings) is stays
 
 
 async def test_an_account_that_a_refused_role_named_is_free(directory: Unanswered) -> None:
@@ -279,11 +279,11 @@ async def test_what_is_written_while_google_makes_a_key_counts() -> None:
     assert (await rig.ask("read", "gcp/config"))["ttl"] == 3600
     other = credentials("other@shop.iam.gserviceaccount.com")
     meanwhile(google, "add_key", lambda: rig.ask("update", "gcp/config", {"credentials": other}))
-    with pytest.raises(FailedPrecondition, match="meanwhile"):
+    with pytest.raises(FailedPrecondition, match="changed during the rotation"):
         await rig.ask("update", "gcp/config/rotate-root")
     assert (await rig.ask("read", "gcp/config"))["service_account_email"].startswith("other@")
     meanwhile(google, "add_key", lambda: rig.ask("update", "gcp/static-account/app", {"token_scopes": "a"}))
-    with pytest.raises(FailedPrecondition, match="meanwhile"):
+    with pytest.raises(FailedPrecondition, match="changed concurrently"):
         await rig.ask("update", "gcp/static-account/app/rotate-key")
     assert (await rig.ask("read", "gcp/static-account/app"))["token_scopes"] == ["a"]
 
@@ -354,10 +354,10 @@ async def test_a_star_among_names_that_stands_for_nothing_is_refused() -> None:
     rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
     for namespaces in ("team-*", "shop,*-dev", "Shop"):
         role = {"allowed_kubernetes_namespaces": namespaces, "service_account_name": "reader"}
-        with pytest.raises(InvalidArgument, match="has names of namespaces"):
+        with pytest.raises(InvalidArgument, match="must contain namespace names"):
             await rig.ask("update", "kubernetes/roles/web", role)
     for resource, given in (("projects/*", "roles/viewer"), ("projects/shop", "roles/storage.*")):
-        with pytest.raises(InvalidArgument, match="stands for nothing"):
+        with pytest.raises(InvalidArgument, match="not a wildcard"):
             bindings.BindingsText("").read(f'resource "{resource}" {{ roles = ["{given}"] }}', "bindings")
 
 

@@ -334,7 +334,7 @@ async def test_nobody_revokes_a_certificate_by_one_with_the_same_serial_number()
 
 async def test_directories_are_open_as_they_are_configured() -> None:
     made = await node({"no_store": True}, default_directory_policy="forbid")
-    with pytest.raises(InvalidArgument, match="closed"):
+    with pytest.raises(InvalidArgument, match="forbidden"):
         await made.ask("read", "pki/acme/directory", token="")
     client = await AcmeClient(made, "roles/r/acme").register()
     assert await client.certificate("www.example.com")
@@ -345,7 +345,7 @@ async def test_directories_are_open_as_they_are_configured() -> None:
     with pytest.raises(Refused, match="rejectedIdentifier"):
         await by_role.order("www.example.org")
     await made.ask("update", "pki/config/acme", {"enabled": False})
-    with pytest.raises(NotFound, match="ACME is off"):
+    with pytest.raises(NotFound, match="ACME is disabled"):
         await client.order("www.example.com")
 
 

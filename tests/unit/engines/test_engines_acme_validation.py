@@ -102,13 +102,13 @@ async def test_a_host_at_an_address_that_is_not_allowed_is_not_asked(host: Host,
     with pytest.raises(Problem, match="allowed_addresses"):
         await check(challenge(names, allowed=()))
     assert not host.asked
-    with pytest.raises(Problem, match="not known"):
+    with pytest.raises(Problem, match="cannot be resolved"):
         await check(Challenge("http-01", "none.example.com", "token", "answer", names.address, LOOPBACK))
 
 
 async def test_dns_is_asked_for_the_hash_of_the_answer(names: DnsServer) -> None:
     asked = challenge(names, "dns-01", ())
-    with pytest.raises(Problem, match="no TXT record"):
+    with pytest.raises(Problem, match=r"TXT record .* cannot be resolved"):
         await check(asked)
     record = names.records["_acme-challenge.www.example.com", "TXT"]
     record.append('"of another order"')

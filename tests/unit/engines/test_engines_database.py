@@ -98,7 +98,9 @@ def test_schedules_are_cron_in_utc_with_a_window() -> None:
 async def test_a_node_without_the_library_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "psycopg", None)
     monkeypatch.delitem(sys.modules, "holdfast.engines.database.postgresql")
-    with pytest.raises(FailedPrecondition, match=r"lacks psycopg: pip install 'holdfast-secrets\[databases\]'"):
+    with pytest.raises(
+        FailedPrecondition, match=r"psycopg is not installed.*pip install 'holdfast-secrets\[databases\]'"
+    ):
         await Connections().driver("postgresql-database-plugin")
 
 

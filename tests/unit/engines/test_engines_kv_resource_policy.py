@@ -23,5 +23,5 @@ DENIED = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:Get*"}
 def test_a_denial_that_would_deny_nothing_is_refused(changed: dict[str, Any]) -> None:
     assert new_statements_of(json.dumps({"Statement": DENIED}))
     assert new_statements_of(json.dumps({"Statement": {**DENIED, **changed, "Effect": "Allow"}}))
-    with pytest.raises(InvalidArgument, match="denies"):
+    with pytest.raises(InvalidArgument, match="can deny"):
         new_statements_of(json.dumps({"Statement": {**DENIED, **changed}}))

@@ -152,7 +152,7 @@ async def test_who_writes_a_secret_has_the_administrator_do_nothing_else(current
     written = {"data": {**pending, "host": "db"}, "version_id": begun["version_id"], "stages": ["AWSPENDING"]}
     await rig.ask("update", "data/app", written)
     await rig.passes(70)
-    assert "pending value" in (await rig.ask("read", "rotation/app"))["problem"]
+    assert "pending version" in (await rig.ask("read", "rotation/app"))["problem"]
     assert not databases.urls
 
 
@@ -220,7 +220,7 @@ async def test_a_pending_value_cannot_send_the_current_password_to_another_serve
     pending = {"username": "app", "password": "chosen", "host": "db-test"}
     await rig.ask("update", "data/app", {"data": pending, "version_id": begun["version_id"], "stages": ["AWSPENDING"]})
     await rig.passes(70)
-    assert "another host or port" in (await rig.ask("read", "rotation/app"))["problem"]
+    assert "host or port differs" in (await rig.ask("read", "rotation/app"))["problem"]
     assert not databases.urls
 
 

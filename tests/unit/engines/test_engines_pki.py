@@ -169,7 +169,7 @@ async def test_an_authority_below_signs_with_its_chain_and_within_its_bounds() -
     cut = await node.ask("update", "below/issue/r", {"common_name": "a.org", "not_after": "2099-01-01T00:00:00Z"})
     assert parsed(cut).not_valid_after_utc == below.not_valid_after_utc
     more = await node.ask("update", "below/intermediate/generate/internal", {"common_name": "x", "key_type": "ec"})
-    with pytest.raises(InvalidArgument, match="no other authority"):
+    with pytest.raises(InvalidArgument, match="cannot sign an intermediate CA"):
         await node.ask("update", "below/root/sign-intermediate", {"csr": more["csr"], "common_name": "x"})
 
 
@@ -259,7 +259,7 @@ async def test_a_request_that_cannot_be_read_is_refused_as_one() -> None:
     builder = x509.CertificateSigningRequestBuilder(subject).add_extension(strange, critical=False)
     csr = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
     for path in ("pki/sign/r", "pki/sign-verbatim", "pki/root/sign-intermediate"):
-        with pytest.raises(InvalidArgument, match="can be read"):
+        with pytest.raises(InvalidArgument, match="not a valid certificate signing request"):
             await node.ask("update", path, {"csr": csr})
 
 
@@ -320,7 +320,7 @@ async def test_what_has_ended_is_not_revoked() -> None:
     answer = await node.core.handle(
         node.request("update", "pki/revoke", {"serial_number": certificate.serial_number.to_bytes(20).hex()})
     )
-    assert "ended already" in answer.warnings[0]
+    assert "already expired" in answer.warnings[0]
     assert list(await crl(node)) == []
 
 
@@ -342,7 +342,7 @@ async def test_not_after_stays_within_the_role() -> None:
     now = datetime.fromtimestamp(node.time, UTC)
     found = await issued(node, not_after="2029-01-01T00:00:00Z")
     assert (found.not_valid_after_utc - now).total_seconds() == 3600
-    with pytest.raises(InvalidArgument, match="send one of them"):
+    with pytest.raises(InvalidArgument, match="send only one of them"):
         await issued(node, not_after="2029-01-01T00:00:00Z", ttl="10m")
     await node.ask("patch", "pki/roles/r", {"not_after": "2028-01-01T00:00:00Z"})
     assert (await issued(node, not_after="2029-01-01T00:00:00Z")).not_valid_after_utc == datetime(
@@ -398,7 +398,7 @@ async def test_a_certificate_that_was_not_kept_is_revoked_by_its_text_or_by_who_
         await node.ask("update", "pki/revoke", {"serial_number": made["serial_number"]})
     other = await node.ask("update", "pki/issue/r", {"common_name": "a.example.com"})
     stolen = {"certificate": made["certificate"], "private_key": other["private_key"]}
-    with pytest.raises(InvalidArgument, match="not that of the certificate"):
+    with pytest.raises(InvalidArgument, match="does not match the certificate"):
         await node.ask("update", "pki/revoke-with-key", stolen)
     await node.ask("update", "pki/revoke-with-key", {**stolen, "private_key": made["private_key"]})
     await node.ask("update", "pki/revoke", {"certificate": other["certificate"]})

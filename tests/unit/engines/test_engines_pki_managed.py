@@ -54,7 +54,7 @@ async def test_a_renewal_that_fails_is_shown_and_tried_again() -> None:
     await work(node)
     number, _, failed = await kept(node)
     assert number == 1
-    assert "make a role of its name" in failed
+    assert "create a role with that name" in failed
     await node.ask("update", "pki/roles/r", role)
     await work(node)
     assert (await kept(node))[0] == 1
@@ -81,7 +81,7 @@ async def test_a_deleted_certificate_goes_with_its_keys_when_its_time_is_over() 
 async def test_a_key_that_is_to_stay_here_is_not_read() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "exportable": False})
-    with pytest.raises(FailedPrecondition, match="stays here"):
+    with pytest.raises(FailedPrecondition, match="not exportable"):
         await node.ask("read", "pki/managed/private/web/latest")
 
 
@@ -93,7 +93,7 @@ async def test_a_key_that_was_to_stay_here_stays_when_the_policy_changes() -> No
     node.time += 300 * DAY_S
     await work(node)
     for version in (1, 2, 3):
-        with pytest.raises(FailedPrecondition, match="stays here"):
+        with pytest.raises(FailedPrecondition, match="not exportable"):
             await node.ask("read", f"pki/managed/private/web/{version}")
     await node.ask("update", "pki/managed/certificates/web", {"reuse_key": False})
     assert await node.ask("read", "pki/managed/private/web/4")

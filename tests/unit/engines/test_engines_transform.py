@@ -60,14 +60,14 @@ def test_values_of_which_there_are_few_are_refused() -> None:
     assert Ff1(KEY, DECIMAL).encrypt("123456")
     with pytest.raises(InvalidArgument, match=r"fewer than 1,000,000"):
         Ff1(KEY, DECIMAL).encrypt("12345")
-    with pytest.raises(InvalidArgument, match="alphabet has not"):
+    with pytest.raises(InvalidArgument, match="not in the alphabet"):
         Ff1(KEY, DECIMAL).encrypt("12345x")
 
 
 def test_a_pattern_that_others_would_never_finish_is_matched_at_once() -> None:
     with pytest.raises(InvalidArgument, match="does not match"):
         parts(r"((?:a+)+)$", "a" * 4000 + "b")
-    with pytest.raises(InvalidArgument, match="inside of one another"):
+    with pytest.raises(InvalidArgument, match="nested capture groups"):
         parts(r"((a)b)", "ab")
 
 
@@ -129,7 +129,7 @@ async def test_what_nobody_could_decode_is_not_encoded() -> None:
     made = await node(ccn={"type": "fpe", "tweak_source": "internal", "template": "builtin/socialsecuritynumber"})
     for template, problem in (
         ({"pattern": r"(\d{4})-(\d{4})", "encode_format": "$1$2"}, "encode_format"),
-        ({"pattern": r"([01]{12})", "alphabet": "builtin/alphanumeric"}, "too few texts"),
+        ({"pattern": r"([01]{12})", "alphabet": "builtin/alphanumeric"}, "too few strings"),
     ):
         await made.ask("update", f"transform/template/{len(template['pattern'])}", template)
         await made.ask("update", "transform/transformation/ccn", {"template": str(len(template["pattern"]))})
@@ -164,15 +164,15 @@ async def test_what_is_masked_is_gone_and_a_batch_says_what_failed() -> None:
     assert results[0] == {"encoded_value": "****-****-****-****", "reference": "order"}
     assert "does not match" in results[1]["error"]
     assert "may not use" in results[2]["error"]
-    with pytest.raises(InvalidArgument, match="gone"):
+    with pytest.raises(InvalidArgument, match="cannot be decoded"):
         await made.ask("update", "transform/decode/payments", {"value": "x", "transformation": "hidden"})
 
 
 async def test_a_transformation_is_used_where_it_and_the_role_name_each_other() -> None:
     made = await node(ccn={"type": "fpe", "tweak_source": "internal", "allowed_roles": "others"})
-    with pytest.raises(InvalidArgument, match="name the other"):
+    with pytest.raises(InvalidArgument, match="in its allowed_roles"):
         await made.ask("update", "transform/encode/payments", {"value": CARD})
-    with pytest.raises(InvalidArgument, match="no such role"):
+    with pytest.raises(InvalidArgument, match="role does not exist"):
         await made.ask("update", "transform/encode/nobody", {"value": CARD})
 
 
@@ -192,7 +192,7 @@ async def test_a_token_stands_for_a_value_until_it_ends_or_is_removed() -> None:
     assert await made.ask("update", "transform/validate/payments", {"value": second}) == {"valid": True}
     made.time += 3600
     assert await made.ask("update", "transform/validate/payments", {"value": second}) == {"valid": False}
-    with pytest.raises(InvalidArgument, match="has ended"):
+    with pytest.raises(InvalidArgument, match="has expired"):
         await made.ask("update", "transform/decode/payments", {"value": second})
     view = Transaction(made.consensus, made.barrier)
     assert await remaining(view)
@@ -264,7 +264,7 @@ async def test_a_deleted_tokenization_leaves_no_token() -> None:
     await made.ask("update", "transform/encode/payments", batch)
     stored = len(made.consensus.records)
     await made.ask("delete", "transform/transformation/token")
-    with pytest.raises(FailedPrecondition, match="wait a minute"):
+    with pytest.raises(FailedPrecondition, match="retry in a minute"):
         await made.ask("update", "transform/transformation/token", {"type": "tokenization"})
     await _work(made)
     assert len(made.consensus.records) <= stored - 300

@@ -94,7 +94,7 @@ async def test_post_quantum_keys_are_exported_imported_backed_up_and_restored(ki
     await node.ask("update", "transit/restore/c", await node.ask("read", "transit/backup/a"))
     keys = [(await node.ask("read", f"transit/keys/{name}"))["keys"]["1"]["public_key"] for name in "abc"]
     assert len(set(keys)) == 1
-    with pytest.raises(InvalidArgument, match="no key of this type"):
+    with pytest.raises(InvalidArgument, match="does not match the key type"):
         await node.ask("update", "transit/keys/d/import", {"type": "ed25519", "ciphertext": sealed})
 
 

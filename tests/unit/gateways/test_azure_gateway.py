@@ -113,7 +113,7 @@ async def test_a_login_that_waits_for_a_second_factor_gives_no_empty_token() -> 
     form = b"grant_type=client_credentials&client_id=r&client_secret=s"
     status, _, answer = await told(Waiting(), "POST", "/adfs/oauth2/token", form)
     assert (status, answer["error"]) == (401, "invalid_client")
-    assert "second factor" in answer["error_description"]
+    assert "requires MFA" in answer["error_description"]
 
 
 async def test_people_do_not_log_in_as_applications_do() -> None:
@@ -234,7 +234,7 @@ def test_what_is_encrypted_does_not_show_in_a_repr() -> None:
 
 
 def test_no_number_is_computed_with_that_is_longer_than_any_keys() -> None:
-    with pytest.raises(InvalidArgument, match="longer"):
+    with pytest.raises(InvalidArgument, match="too long"):
         private(Jwk(kty="RSA", n="A" * 3000, e="AQAB"))
 
 

@@ -107,7 +107,7 @@ def test_a_header_that_is_named_twice_is_refused(headers: Headers) -> None:
 
 def test_a_signature_for_another_service_is_refused(headers: Headers) -> None:
     found = [(name, value.replace(b"/secretsmanager/", b"/s3/")) for name, value in headers]
-    with pytest.raises(HoldfastError, match="another service"):
+    with pytest.raises(HoldfastError, match="a service other than"):
         check(found)
 
 
@@ -171,7 +171,7 @@ async def test_a_secret_is_made_with_all_that_aws_lets_one_say() -> None:
     assert [one["Status"] for one in described["ReplicationStatus"]] == ["InSync", "Failed"]
     recipients.clear()
     described = await ask(secrets.describe, SecretId=made["ARN"])
-    assert "not sent the mount" in described["ReplicationStatus"][0]["StatusMessage"]
+    assert "mount is not replicated" in described["ReplicationStatus"][0]["StatusMessage"]
     assert described["KmsKeyId"].endswith(":key/shop")
     assert described["Tags"] == [{"Key": "team", "Value": "web"}]
     with pytest.raises(HoldfastError, match="remove their regions"):

@@ -125,7 +125,7 @@ async def test_messages_that_have_not_come_whole_take_a_bounded_share_of_a_node(
         filler = pb.SaveSnapshotResponse(data=b"x" * (1 << 20)).SerializeToString()
         for call in (ask(channel, "x", filler), channel.unary_stream(SAVE)(filler).read()):
             code, message, _reason = await refusal(call)
-            assert (code, "receiving" in message) == (grpc.StatusCode.RESOURCE_EXHAUSTED, True)
+            assert (code, "incoming requests is full" in message) == (grpc.StatusCode.RESOURCE_EXHAUSTED, True)
             assert front.interceptor.intake.held_bytes == 0
         assert await ask(channel, "x") == b"\x12\x01x"
 

@@ -19,5 +19,5 @@ def test_a_part_that_does_not_go_through_ends_the_whole() -> None:
     async def stuck() -> None:
         await asyncio.Event().wait()
 
-    with pytest.raises(Unavailable, match="let the stream wait"):
+    with pytest.raises(Unavailable, match="the stream stalled"):
         asyncio.run(in_step(stuck(), stall_s=0.01))

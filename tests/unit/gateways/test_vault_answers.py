@@ -74,7 +74,7 @@ def test_clients_get_the_version_of_the_api_as_a_semantic_one(path) -> None:
 
 @pytest.mark.parametrize("path", ["sys/raw", "sys/raw/core/keyring", "sys/config/cors", "sys/mfa/method/totp/x"])
 def test_what_vault_has_and_holdfast_lacks_is_explained(path) -> None:
-    assert why_absent(path).startswith("nothing serves this path: ")
+    assert why_absent(path).startswith("this path is not supported: ")
     assert not why_absent("sys/rawer")
     assert not why_absent("secret/data/x")
 

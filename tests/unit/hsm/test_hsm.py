@@ -108,7 +108,7 @@ async def test_keys_of_every_type_are_made_in_the_module_and_never_leave_it(soft
         mac = (await node.ask("update", "transit/hmac/k", {"input": DIGEST}))["hmac"]
         for text, valid in ((DIGEST, True), ("AAAA", False)):
             assert (await node.ask("update", "transit/verify/k", {"input": text, "hmac": mac}))["valid"] is valid
-        with pytest.raises(InvalidArgument, match="all its versions"):
+        with pytest.raises(InvalidArgument, match="all versions of a key"):
             await node.ask("update", "transit/versions/k", {"hsm": False})
 
         await node.ask("delete", "transit/versions/k")
@@ -190,7 +190,7 @@ async def test_vaults_way_of_importing_leads_into_the_module_too(make: Any) -> N
             return base64.b64encode(sealed + keywrap.aes_key_wrap_with_padding(aes, key)).decode()
 
         given = {"type": kind.name, "hsm": True}
-        with pytest.raises(InvalidArgument, match="neither derived nor exportable"):
+        with pytest.raises(InvalidArgument, match="supports none of derived"):
             await node.ask(
                 "update", "transit/keys/k/import", {**given, "ciphertext": await wrapped(), "exportable": True}
             )
