@@ -42,7 +42,7 @@ with loopback_world(Path(sys.argv[1]), 3, size_limited_disks(224), capabilities=
                 refused = error
                 break
         assert refused is not None, "writes were taken until the end"
-        assert "make room" in refused.message
+        assert "Free disk space" in refused.message
         assert client.kv.get("kept").data == {"value": 1}
         client.kv.delete("old")
         client.kv.destroy("kept", [1])

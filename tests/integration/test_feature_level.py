@@ -79,8 +79,6 @@ def test_a_release_opens_an_upgraded_folder_until_the_level_is_raised(
     node = old.cluster.nodes[0]
     assert "upgrade every node first" in Holdfast(old)("operator feature-level status", code=2)
     restart(old, node, None)
-    with pytest.raises(errors.InvalidArgument, match="the only parameter is level"):
-        write(old, "sys/feature-level", levle=1)
     write(old, "secret/data/app", data={"written": "at level 1"})
     write(old, "sys/rotate")
     assert read(old, "sys/feature-level")["level"] == 1

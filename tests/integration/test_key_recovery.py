@@ -54,6 +54,8 @@ def test_a_provider_and_a_token_make_a_new_set_when_the_shares_are_lost(running:
 @pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_a_cluster_changes_its_kind_of_seal_while_it_serves(running: Running, holdfast: Holdfast) -> None:
+    if "old" not in providers(holdfast):  # the test above adds it
+        add(holdfast, "old")
     writers = running.writers("migrating", 2)
     add(holdfast, "new")
     holdfast("operator", "seal-provider", "test", "new")

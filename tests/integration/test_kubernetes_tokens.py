@@ -93,7 +93,7 @@ async def test_what_is_refused_leaves_nothing(kubernetes: KubeServer) -> None:
     assert "s3cr3t" not in repr(refused.value)
     weak = {"service_account_jwt": kubernetes.token("reader")}
     await rig.ask("update", "kubernetes/config", written(kubernetes)["config"] | weak)
-    with pytest.raises(FailedPrecondition, match="denied this mount"):
+    with pytest.raises(FailedPrecondition, match="service_account_jwt"):
         await rig.ask("read", "kubernetes/check")
 
 

@@ -124,6 +124,8 @@ def test_everything_that_0_2_0_stored_works_from_its_folder_and_from_its_snapsho
     facts = json.loads((folder / "facts.json").read_text())
     with Node(tmp_path / "upgraded", folder / "data") as node:
         released_state.check(node, facts)
+        assert node.http("POST", "/v1/sys/feature-level", {"levle": 1})[0] == 400
+        assert node.read("sys/feature-level")["level"] == 1
         assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
         released_state.check_transit_decrypts(node, facts)
     with Node(tmp_path / "restored") as node:
