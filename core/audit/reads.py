@@ -46,8 +46,13 @@ class ReadLines:
         if decided != self._decided:
             self._decided, self._request = decided, start_of("request", decided)
         like = (
-            context.asker, place.scope, request.forwarded_by, request.certificates, request.id, request.remote_address
-        )  # fmt: skip
+            context.asker,
+            place.scope,
+            request.forwarded_by,
+            request.certificates,
+            request.id,
+            request.remote_address,
+        )
         if like != self._like:
             self._begin(context, request, like)
         before, path, after = self._before_path, _json(place.path), self._after_path

@@ -106,17 +106,31 @@ class AuditTrail:
     def standing(self) -> Standing:
         """Return the state that all requests with this token and path share."""
         return Standing(
-            self._broker, self._hasher, self._hashed_token, self._hashed_accessor, self.token, self.identity_policies,
-            self.place, self.clear_keys, None if self._hasher is None else self._caller(self._hasher),
-        )  # fmt: skip
+            self._broker,
+            self._hasher,
+            self._hashed_token,
+            self._hashed_accessor,
+            self.token,
+            self.identity_policies,
+            self.place,
+            self.clear_keys,
+            None if self._hasher is None else self._caller(self._hasher),
+        )
 
     def resume(self, standing: Standing) -> None:
         """Restore the state that was cached with an equal request's decision."""
         self._noted_as_is = False
         (
-            self._broker, self._hasher, self._hashed_token, self._hashed_accessor, self.token, self.identity_policies,
-            self.place, self.clear_keys, self._asker,
-        ) = standing  # fmt: skip
+            self._broker,
+            self._hasher,
+            self._hashed_token,
+            self._hashed_accessor,
+            self.token,
+            self.identity_policies,
+            self.place,
+            self.clear_keys,
+            self._asker,
+        ) = standing
 
     async def _hashes(self, txn: Transaction) -> tuple[str, str, dict[tuple[str, ...], Asker]]:
         """Return the hashes of the token and its accessor, and an empty cache of callers by identity policies."""

@@ -70,7 +70,7 @@ class LoginThrottle:
                 del self._by_mount[accessor]
 
     def __repr__(self) -> str:
-        return f"<LoginThrottle under way={self._by_mount.total()}>"
+        return f"<LoginThrottle in_flight={self._by_mount.total()}>"
 
 
 THRESHOLD = 5

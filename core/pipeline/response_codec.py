@@ -35,8 +35,15 @@ class _EncodedResponse(Redacted, frozen=True, kw_only=True, forbid_unknown_field
 
 
 _COPIED_FIELDS = (
-    "lease_id", "lease_duration_s", "renewable", "warnings", "status", "mount_type", "refusal", "granted",
-)  # fmt: skip
+    "lease_id",
+    "lease_duration_s",
+    "renewable",
+    "warnings",
+    "status",
+    "mount_type",
+    "refusal",
+    "granted",
+)
 """Fields that are copied unchanged between `Response` and its encoded form."""
 
 

@@ -249,9 +249,15 @@ class TokenEngine:
 
 
 def _update_path(
-    name: str, handler: Any, help_: str, fields: Mapping[str, Field], *, sudo: bool = False, tree: bool = False,
+    name: str,
+    handler: Any,
+    help_: str,
+    fields: Mapping[str, Field],
+    *,
+    sudo: bool = False,
+    tree: bool = False,
     asks_outside: bool = False,
-) -> PathSpec:  # fmt: skip
+) -> PathSpec:
     """Declare an update path that takes no object lock. The token is not in the path, so all requests would share one
     lock.
     """

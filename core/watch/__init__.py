@@ -6,6 +6,14 @@ from holdfast.core.watch.watch import Watch
 from holdfast.core.watch.watches import WATCHED_MAX, Watches
 
 __all__ = [
-    "WATCHED_MAX", "Access", "Changed", "Heartbeat", "Message", "Resynchronize", "Standing", "Subject", "Watch",
+    "WATCHED_MAX",
+    "Access",
+    "Changed",
+    "Heartbeat",
+    "Message",
+    "Resynchronize",
+    "Standing",
+    "Subject",
+    "Watch",
     "Watches",
-]  # fmt: skip
+]

@@ -180,7 +180,7 @@ def malformed(field: Field) -> Iterator[Any]:
             yield [{NAME: SECRET}]
         yield [[SECRET]]
     if types == {"integer"}:
-        yield schema["minimum"] - 1
+        yield schema.get("minimum", -(2**63 - 1)) - 1
         yield schema.get("maximum", 2**63 - 1) + 1
         yield 1.5
         yield f"{10**4000}{SECRET}"

@@ -46,9 +46,15 @@ _METHOD: Mapping[str, Field] = {
     "enable_self_enrollment": Boolean("Allow users who are not enrolled to enroll during login."),
 }
 _DEFAULTS: Mapping[str, Any] = {
-    "period": 30, "algorithm": "SHA1", "digits": 6, "skew": 1, "key_size": 20, "qr_size": 200,
-    "max_validation_attempts": 5, "enable_self_enrollment": False,
-}  # fmt: skip
+    "period": 30,
+    "algorithm": "SHA1",
+    "digits": 6,
+    "skew": 1,
+    "key_size": 20,
+    "qr_size": 200,
+    "max_validation_attempts": 5,
+    "enable_self_enrollment": False,
+}
 _OWN: Mapping[str, Field] = {"method_id": Text("ID or name of the MFA method.", required=True)}
 _OF_ENTITY: Mapping[str, Field] = {**_OWN, "entity_id": Text("ID of the entity.", required=True)}
 

@@ -257,10 +257,17 @@ async def _issue_code(ctx: HandlerContext, txn: Transaction) -> Response:
         raise _OAuthError("max_age_violation", "the user logged in more than max_age ago and must log in again")
     text = ctx.random_bytes(32).hex()
     code = Code(
-        provider=name, client_id=client.id, entity_id=caller.entity_id, redirect_uri=data["redirect_uri"],
-        scopes=tuple(scope for scope in scopes if scope in provider.scopes), nonce=data["nonce"],
-        challenge=data["code_challenge"], method=method, auth_time=logged_in, created=ctx.now,
-    )  # fmt: skip
+        provider=name,
+        client_id=client.id,
+        entity_id=caller.entity_id,
+        redirect_uri=data["redirect_uri"],
+        scopes=tuple(scope for scope in scopes if scope in provider.scopes),
+        nonce=data["nonce"],
+        challenge=data["code_challenge"],
+        method=method,
+        auth_time=logged_in,
+        created=ctx.now,
+    )
     txn.view(codes_prefix(ctx.scope)).put(_name_of(text), msgspec.msgpack.encode(code))
     return as_json({"code": text, "state": data["state"]})
 

@@ -345,8 +345,10 @@ async def _write_assignment(ctx: HandlerContext, store: Store, name: str) -> Non
 
 
 async def _show_assignment(
-    ctx: HandlerContext, store: Store, name: str  # noqa: ARG001  (a Show)
-) -> dict[str, Any] | None:  # fmt: skip
+    ctx: HandlerContext,  # noqa: ARG001  (a Show)
+    store: Store,
+    name: str,
+) -> dict[str, Any] | None:
     result = await store.assignment(name)
     return None if result is None else {"entity_ids": list(result.entity_ids), "group_ids": list(result.group_ids)}
 

@@ -80,9 +80,9 @@ class Hooks:
         engine, leases = self.factory(), self._issued_leases()
         failures = [f"{issued.sample}: {fault}" for issued in leases for fault in _faults(issued.lease)]
         if leases and getattr(engine, "kind", "secret") != "secret":
-            failures.append("an auth method gives no leases: its tokens end by themselves")
+            failures.append("an auth method must not issue leases: its tokens expire on their own")
         if not leases and (hasattr(engine, "revoke") or hasattr(engine, "renew")):
-            failures.append("the engine has `revoke` or `renew`, and no sample is given a lease")
+            failures.append("the engine has `revoke` or `renew`, but no sample receives a lease")
         _raise(failures)
 
     def leases_are_renewed_within_bounds(self) -> None:
@@ -104,12 +104,12 @@ class Hooks:
                 if terms is None:
                     continue
                 if not isinstance(terms, NewLease):
-                    failures.append(f"{where} gives {type(terms).__name__}, neither a NewLease nor None")
+                    failures.append(f"{where} returns {type(terms).__name__} instead of a NewLease or None")
                     continue
                 failures += [f"{where}: {fault}" for fault in _faults(terms)]
                 longest_s = issued.lease.max_ttl_s
                 if longest_s and max(terms.ttl_s, terms.max_ttl_s) > longest_s:
-                    failures.append(f"{where} goes beyond the {longest_s} s that the lease may live")
+                    failures.append(f"{where} exceeds the lease's maximum TTL of {longest_s} s")
         _raise(failures)
 
     def leases_can_be_taken_back_again(self) -> None:
@@ -117,13 +117,13 @@ class Hooks:
         failures: list[str] = []
         for issued in self._issued_leases():
             view = issued.view.copy()
-            failures += self._revoke(issued, view, "taking back")
+            failures += self._revoke(issued, view, "revocation")
             view.commit()
             left = set(view.records)
-            failures += self._revoke(issued, view, "taking back what is gone")
+            failures += self._revoke(issued, view, "a second revocation")
             view.commit()
             if set(view.records) != left:
-                failures.append(f"{issued.sample}: taking back what is gone leaves other records")
+                failures.append(f"{issued.sample}: a second revocation leaves different records")
         _raise(failures)
 
     def a_crash_between_taking_back_and_the_commit_leaves_nothing(self) -> None:
@@ -131,12 +131,12 @@ class Hooks:
         failures: list[str] = []
         for issued in self._issued_leases():
             forgotten, kept = issued.view.copy(), issued.view.copy()
-            failures += self._revoke(issued, forgotten, "taking back")
-            failures += self._revoke(issued, kept, "taking back after a crash")
+            failures += self._revoke(issued, forgotten, "revocation")
+            failures += self._revoke(issued, kept, "revocation after a crash")
             forgotten.commit()
             kept.commit()
             if kept.records != forgotten.records:
-                failures.append(f"{issued.sample}: taking back after a crash leaves other records")
+                failures.append(f"{issued.sample}: revocation after a crash leaves different records")
         _raise(failures)
 
     def leases_taken_back_in_view_need_nothing_else(self) -> None:
@@ -149,13 +149,16 @@ class Hooks:
         together, singly = self.trial.plain.view.copy(), self.trial.plain.view.copy()
         with NothingElse() as watch:
             for issued in leases:
-                failures += self._revoke(issued, together, "taking back")
-                failures += self._revoke(issued, singly, "taking back")
+                failures += self._revoke(issued, together, "revocation")
+                failures += self._revoke(issued, singly, "revocation")
                 singly.commit()
         together.commit()
-        failures += [f"`revokes_in_view` is said, and `revoke` did more: {event}" for event in sorted(watch.seen)]
+        failures += [
+            f"the engine sets `revokes_in_view`, but `revoke` has a side effect: {event}"
+            for event in sorted(watch.seen)
+        ]
         if together.records != singly.records:
-            failures.append("leases that end in one write leave other records than those that end one by one")
+            failures.append("revoking leases in one write and one by one leave different records")
         _raise(failures)
 
     def leases_taken_back_in_one_call_end_as_one_by_one(self) -> None:
@@ -169,13 +172,13 @@ class Hooks:
         for _ in range(2):  # a lost call, then its retry
             outcomes = asyncio.run(engine.revoke_many(contexts, together))
             if dict(outcomes) != dict.fromkeys(context.lease_id for context in contexts):
-                failures.append("`revoke_many` does not say of each lease that it was taken back")
+                failures.append("`revoke_many` does not report success for every lease")
         for issued in leases:
-            failures += self._revoke(issued, singly, "taking back")
+            failures += self._revoke(issued, singly, "revocation")
         together.commit()
         singly.commit()
         if together.records != singly.records:
-            failures.append("leases that end in one call leave other records than those that end one by one")
+            failures.append("`revoke_many` and `revoke` leave different records")
         _raise(failures)
 
     def acts_are_undone_whatever_became_of_them(self) -> None:
@@ -196,12 +199,12 @@ class Hooks:
                 again = _IssuedLease(issued.sample, issued.number, response.lease, view)
                 for step in steps:
                     if step == "revoke":
-                        failures += self._revoke(again, view, f"taking back after {', '.join(steps)}")
+                        failures += self._revoke(again, view, f"revocation in the sequence {', '.join(steps)}")
                         view.commit()
                     else:
                         asyncio.run(act(response, view, record=False))
                 if self.trial.outside() != before:
-                    failures.append(f"{issued.sample}: {', '.join(steps)} leaves something outside")
+                    failures.append(f"{issued.sample}: {', '.join(steps)} leaves something in the external system")
         _raise(failures)
 
     def _issued_leases(self) -> list[_IssuedLease]:
@@ -234,7 +237,7 @@ class Hooks:
     def periodic_work_can_be_done_again(self) -> None:
         """Check that a periodic step whose commit was lost gives the same result when another node repeats it."""
         if hasattr(self.factory(), "periodic") and self._work(again=False).records != self._work(again=True).records:
-            raise NotConforming("periodic work that is done again leaves other records")
+            raise NotConforming("repeating a periodic step leaves different records")
 
     def _work(self, *, again: bool) -> MemoryView:
         """Run all periodic steps after the samples. again: discard each step once and repeat it on a new engine
@@ -250,7 +253,7 @@ class Hooks:
             view.commit()
             if not more:
                 return view
-        raise NotConforming(f"periodic work is not done after {PIECES_MAX} pieces")
+        raise NotConforming(f"periodic work is not done after {PIECES_MAX} steps")
 
     def _run_step(self, engine: Any, view: MemoryView, number: int) -> bool:
         context = PeriodicContext(now=LATER, random_bytes=Randomness(f"piece {number}"), options=self.trial.options)
@@ -262,18 +265,18 @@ class Hooks:
 
 def _faults(lease: NewLease) -> Iterator[str]:
     if min(lease.ttl_s, lease.max_ttl_s) < 0:
-        yield "a lease's durations are not negative"
+        yield "a lease's TTLs must not be negative"
     if lease.max_ttl_s and lease.ttl_s > lease.max_ttl_s:
-        yield "a lease begins with a longer life than it may have"
+        yield "a lease's TTL exceeds its maximum TTL"
     try:
         json_codec.encode(lease.private, field="lease", bytes_max=PRIVATE_BYTES_MAX)
     except InvalidArgument as error:
-        yield f"what is kept with the lease cannot be: {error}"
+        yield f"the lease's private data is invalid: {error}"
 
 
 def _unexpected_error(where: str, error: Exception) -> Iterator[str]:
     if isinstance(error, Fatal) or not isinstance(error, HoldfastError):
-        yield f"{where} raises {type(error).__name__}, no refusal"
+        yield f"{where} raises {type(error).__name__} instead of a non-fatal HoldfastError"
 
 
 def _raise(failures: list[str]) -> None:

@@ -145,10 +145,10 @@ class Conformance:
                 failures.append(str(error))
             template = _CAPTURE.sub(lambda match: "{}" + (match[2] or ""), spec.pattern)
             if template in templates:
-                failures.append(f"{spec.pattern}: an earlier pattern takes everything that this one matches")
+                failures.append(f"{spec.pattern}: an earlier pattern matches all of its paths")
             templates.add(template)
             if not spec.operations:
-                failures.append(f"{spec.pattern}: there is no operation")
+                failures.append(f"{spec.pattern}: the path has no operations")
             for operation, declared in spec.operations.items():
                 failures += _invalid_parameters(f"{operation} {spec.pattern}", declared)
         if not failures:
@@ -156,7 +156,7 @@ class Conformance:
             try:
                 json.dumps(spec_document, allow_nan=False)
             except (TypeError, ValueError):
-                failures.append("a schema of a member is not JSON")
+                failures.append("a parameter's schema is not JSON")
         _raise(failures)
 
     def everything_has_help(self) -> None:
@@ -170,7 +170,8 @@ class Conformance:
                 f"{spec.pattern}: {{{name}}} has no help in `captures`" for name in names - spec.captures.keys()
             ]
             failures += [
-                f"{spec.pattern}: captures has {name}, which it does not" for name in spec.captures.keys() - names
+                f"{spec.pattern}: `captures` has {name}, which is not in the pattern"
+                for name in spec.captures.keys() - names
             ]
             for operation, declared in spec.operations.items():
                 where = f"{operation} {spec.pattern}"
@@ -184,19 +185,19 @@ class Conformance:
         failures: list[str] = []
         for where, declared in _operations(self._factory()):
             if not declared.free_form:
-                _refused(failures, f"{where}: a member that is not declared", declared, {CANARY: CANARY}, "data")
+                _refused(failures, f"{where}: an undeclared parameter", declared, {CANARY: CANARY}, "data")
             for name, spec in declared.fields.items():
                 for value in (*_MALFORMED, _TOO_LONG):
                     try:
                         parse({name: value}, {name: spec})
                     except InvalidArgument as error:
                         if not (error.field or "").startswith(name):
-                            failures.append(f"{where}: a malformed {name} is refused without naming it in `field`")
+                            failures.append(f"{where}: a malformed {name} is rejected without naming it in `field`")
                         if CANARY in everything_shown(error):
-                            failures.append(f"{where}: the refusal of {name} repeats what was sent")
+                            failures.append(f"{where}: the error for {name} echoes the value")
                     except Exception as error:  # noqa: BLE001  (what is looked for)
                         failures.append(
-                            f"{where}: a malformed {name} raises {type(error).__name__}, no error of the tree"
+                            f"{where}: a malformed {name} raises {type(error).__name__} instead of a HoldfastError"
                         )
         _raise(failures)
 
@@ -206,20 +207,20 @@ class Conformance:
         """Check that every sample has its expected result, and that responses are JSON."""
         failures: list[str] = []
         for sample, outcome in zip(self._samples, self._trial.plain.outcomes, strict=True):
-            expected = "an answer" if sample.refused is None else sample.refused.__name__
+            expected = "a response" if sample.refused is None else sample.refused.__name__
             if sample.refused is None and outcome.error is not None:
-                failures.append(f"{sample}: {expected} was expected, it raised {outcome.error!r}")
+                failures.append(f"{sample}: expected {expected}, but it raised {outcome.error!r}")
             elif sample.refused is not None and not isinstance(outcome.error, sample.refused):
-                failures.append(f"{sample}: {expected} was expected, it gave {outcome.error or 'an answer'!r}")
+                failures.append(f"{sample}: expected {expected}, but got {outcome.error or 'a response'!r}")
             elif outcome.response is not None:
                 data = outcome.response.data
                 try:
                     json_codec.check(data, field="data")
                 except InvalidArgument as error:
-                    failures.append(f"{sample}: the answer is not JSON: {error}")
+                    failures.append(f"{sample}: the response is not JSON: {error}")
                 for name, value in (sample.answers or {}).items():
                     if (data or {}).get(name, object()) != value:
-                        failures.append(f"{sample}: the answer's {name} is not as expected")
+                        failures.append(f"{sample}: the response's {name} is not as expected")
         _raise(failures)
 
     def samples_use_every_operation(self) -> None:
@@ -251,9 +252,11 @@ class Conformance:
                     failures.append(f"{sample} with an odd {name}: {error!r}, but nothing is damaged")
                 except HoldfastError as error:
                     if CANARY in everything_shown(error):
-                        failures.append(f"{sample} with an odd {name}: the refusal repeats what was sent")
+                        failures.append(f"{sample} with an odd {name}: the error echoes the value")
                 except Exception as error:  # noqa: BLE001  (what is looked for)
-                    failures.append(f"{sample} with an odd {name}: raises {type(error).__name__}, no error of the tree")
+                    failures.append(
+                        f"{sample} with an odd {name}: raises {type(error).__name__} instead of a HoldfastError"
+                    )
         return failures
 
     def a_repeated_handler_has_one_effect(self) -> None:
@@ -264,13 +267,13 @@ class Conformance:
     def an_engine_keeps_nothing_outside_its_view(self) -> None:
         """Check that a new engine instance, as on another node or after a restart, behaves the same."""
         item, many = self._trial.plain, self._trial.run(restart=True)
-        _raise(_different("with an engine made anew for each request", self._samples, item, many))
+        _raise(_different("with a new engine instance for each request", self._samples, item, many))
 
     def a_mount_made_anew_sees_nothing_old(self) -> None:
         """Check that the engine retains nothing in memory from a disabled mount."""
         engine = self._factory()
         first, second = self._trial.run(engine=engine), self._trial.run(engine=engine)
-        _raise(_different("in a mount made anew", self._samples, first, second))
+        _raise(_different("in a recreated mount", self._samples, first, second))
 
     def handlers_do_nothing_outside_their_view(self) -> None:
         """Check that handlers write no files, open no connections, start no processes and use only valid
@@ -279,7 +282,7 @@ class Conformance:
             try:
                 self._trial.run()
             except InvalidArgument as error:
-                raise NotConforming(f"a handler named a path that is none: {error}") from error
+                raise NotConforming(f"a handler used an invalid storage path: {error}") from error
         _raise([f"a handler did something outside its view: {event}" for event in sorted(watch.seen)])
 
     def reads_write_only_where_that_is_declared(self) -> None:
@@ -293,7 +296,7 @@ class Conformance:
             if outcome.wrote:
                 failures.append(f"{sample}: a read that does not declare `writes` has written")
             if outcome.response is not None and getattr(outcome.response, "lease", None) is not None:
-                failures.append(f"{sample}: a read that does not declare `writes` asks for a lease")
+                failures.append(f"{sample}: a read that does not declare `writes` requests a lease")
         _raise(failures)
 
     def nothing_secret_shows(self) -> None:
@@ -314,7 +317,7 @@ class Conformance:
             root.setLevel(level)
         texts = {"the log or the output": output.getvalue(), "the engine's repr": repr(engine)}
         for sample, outcome in zip(self._samples, run.outcomes, strict=True):
-            texts[f"{sample}: the answer's repr"] = repr(outcome.response)
+            texts[f"{sample}: the response's repr"] = repr(outcome.response)
             if outcome.error is not None:
                 texts[f"{sample}: the error"] = everything_shown(outcome.error)
         _raise([f"{where} shows a secret" for where, text in texts.items() if any(item in text for item in secrets)])
@@ -338,7 +341,7 @@ class Conformance:
                     await self._trial.evaluate(engine, sample, damaged, index, LATER)
                 except HoldfastError as error:
                     if CANARY in everything_shown(error):
-                        failures.append(f"{sample} on a damaged record: the error shows what it held")
+                        failures.append(f"{sample} on a damaged record: the error reveals the record's content")
                 except Exception as error:  # noqa: BLE001  (what is looked for)
                     failures.append(
                         f"{sample} on a damaged record: raises {type(error).__name__}, not {Corruption.__name__}"
@@ -361,7 +364,7 @@ def _operations(engine: Engine) -> Iterator[tuple[str, OperationSpec]]:
 def _invalid_parameters(where: str, declared: OperationSpec) -> Iterator[str]:
     for name, spec in declared.fields.items():
         if not _PARAMETER_NAME.fullmatch(name):
-            yield f"{where}: {name!r} is no name of a member: lower-case letters, digits and _"
+            yield f"{where}: {name!r} is not a valid parameter name: use lowercase letters, digits and _"
         if spec.required and spec.default not in (None, "", ()):
             yield f"{where}: {name} is required and has a default"
 
@@ -371,21 +374,21 @@ def _refused(failures: list[str], where: str, declared: OperationSpec, data: Map
         parse(data, declared.fields)
     except InvalidArgument as error:
         if error.field != field:
-            failures.append(f"{where} is refused without the field {field!r}")
+            failures.append(f"{where} is rejected without the field {field!r}")
         if CANARY in everything_shown(error):
-            failures.append(f"{where} is refused and repeated")
+            failures.append(f"{where} is echoed in the error")
     else:
-        failures.append(f"{where} is taken")
+        failures.append(f"{where} is accepted")
 
 
 def _different(when: str, samples: Sequence[Sample], item: Run, other: Run) -> list[str]:
     failures = [
-        f"{sample}: {when} it answers otherwise"
+        f"{sample}: {when} the response differs"
         for sample, first, second in zip(samples, item.answers(), other.answers(), strict=True)
         if first != second
     ]
     if item.view.records != other.view.records:
-        failures.append(f"{when} other records are left")
+        failures.append(f"{when} the stored records differ")
     return failures
 
 

@@ -89,11 +89,15 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         } | {"token_type": self.token_type or "default"}
 
     def login(
-        self, alias: str, *, display_name: str = "", metadata: Mapping[str, str] | None = None,
+        self,
+        alias: str,
+        *,
+        display_name: str = "",
+        metadata: Mapping[str, str] | None = None,
         bound_cidrs: Sequence[str] | None = None,
         alias_metadata: Mapping[str, str] | None = None,
         known: Mapping[str, str] | None = None,
-    ) -> Login:  # fmt: skip
+    ) -> Login:
         """Return the Login for an authenticated client. bound_cidrs: overrides the stored CIDRs. For the rest, see
         Login.
         """

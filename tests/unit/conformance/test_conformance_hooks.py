@@ -209,22 +209,22 @@ def test_an_engine_without_a_fault_conforms() -> None:
 @pytest.mark.parametrize(
     ("engine", "check", "message"),
     [
-        (TooMuchToKeep, "leases_are_given_on_terms_that_can_be_kept", "what is kept with the lease cannot be"),
-        (BeginningTooLong, "leases_are_given_on_terms_that_can_be_kept", "a longer life than it may have"),
-        (RenewingForEver, "leases_are_renewed_within_bounds", "goes beyond the 600 s"),
-        (RenewingBadly, "leases_are_renewed_within_bounds", "raises ZeroDivisionError, no refusal"),
-        (MissingWhatIsGone, "leases_can_be_taken_back_again", "taking back what is gone raises NotFound"),
-        (BringingBack, "leases_can_be_taken_back_again", "taking back what is gone leaves other records"),
+        (TooMuchToKeep, "leases_are_given_on_terms_that_can_be_kept", "private data is invalid"),
+        (BeginningTooLong, "leases_are_given_on_terms_that_can_be_kept", "exceeds its maximum TTL"),
+        (RenewingForEver, "leases_are_renewed_within_bounds", "maximum TTL of 600 s"),
+        (RenewingBadly, "leases_are_renewed_within_bounds", "raises ZeroDivisionError instead of"),
+        (MissingWhatIsGone, "leases_can_be_taken_back_again", "a second revocation raises NotFound"),
+        (BringingBack, "leases_can_be_taken_back_again", "a second revocation leaves different records"),
         (RefusedOutside, "a_crash_between_taking_back_and_the_commit_leaves_nothing", "raises FailedPrecondition"),
-        (RememberingRevocations, "a_crash_between_taking_back_and_the_commit_leaves_nothing", "other records"),
-        (ActingOutside, "leases_taken_back_in_view_need_nothing_else", "`revoke` did more: open"),
-        (CountingCommitted, "leases_taken_back_in_view_need_nothing_else", "leave other records"),
-        (SayingNothing, "leases_taken_back_in_one_call_end_as_one_by_one", "does not say of each lease"),
-        (TakingBackTheFirst, "leases_taken_back_in_one_call_end_as_one_by_one", "leave other records"),
+        (RememberingRevocations, "a_crash_between_taking_back_and_the_commit_leaves_nothing", "different records"),
+        (ActingOutside, "leases_taken_back_in_view_need_nothing_else", "has a side effect: open"),
+        (CountingCommitted, "leases_taken_back_in_view_need_nothing_else", "leave different records"),
+        (SayingNothing, "leases_taken_back_in_one_call_end_as_one_by_one", "does not report success"),
+        (TakingBackTheFirst, "leases_taken_back_in_one_call_end_as_one_by_one", "leave different records"),
         (WithoutAPeriod, "periodic_work_comes_to_an_end", "no `period_s`"),
         (NeverDone, "periodic_work_comes_to_an_end", "is not done after"),
         (Failing, "periodic_work_comes_to_an_end", "raises InvalidArgument"),
-        (GoingOnFromMemory, "periodic_work_can_be_done_again", "leaves other records"),
+        (GoingOnFromMemory, "periodic_work_can_be_done_again", "leaves different records"),
     ],
     ids=lambda value: getattr(value, "__name__", None),
 )
@@ -241,11 +241,11 @@ def test_an_engine_that_undoes_what_it_did_outside_conforms() -> None:
 
 def test_a_late_act_that_is_not_undone_is_found() -> None:
     kit = Conformance(UndoingOnce, SAMPLES, outside=lambda: set(Accounts.accounts))
-    with pytest.raises(NotConforming, match="revoke, act, revoke leaves something outside"):
+    with pytest.raises(NotConforming, match="revoke, act, revoke leaves something in the external system"):
         {one.__name__: one for one in kit.checks}["acts_are_undone_whatever_became_of_them"]()
 
 
 def test_hooks_that_no_sample_uses_are_no_proof() -> None:
     checks = {one.__name__: one for one in Conformance(Keys, []).checks}
-    with pytest.raises(NotConforming, match="no sample is given a lease"):
+    with pytest.raises(NotConforming, match="no sample receives a lease"):
         checks["leases_are_given_on_terms_that_can_be_kept"]()

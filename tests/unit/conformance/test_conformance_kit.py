@@ -160,14 +160,14 @@ def test_an_engine_without_a_fault_conforms() -> None:
         (WithoutHelp, "everything_has_help", "counters/{name}: the path has no help"),
         (WithoutHelpForACapture, "everything_has_help", "{name} has no help"),
         (RequiredWithDefault, "declarations_are_well_formed", "by is required and has a default"),
-        (Ambiguous, "declarations_are_well_formed", "an earlier pattern takes everything"),
-        (Repeating, "malformed_members_are_refused_by_name_and_never_repeated", "the refusal of by repeats"),
+        (Ambiguous, "declarations_are_well_formed", "an earlier pattern matches all"),
+        (Repeating, "malformed_members_are_refused_by_name_and_never_repeated", "the error for by echoes"),
         (Careless, "malformed_members_are_refused_by_name_and_never_repeated", "a malformed by raises TypeError"),
         (Careless, "handlers_meet_odd_values_with_an_error_of_the_tree", "raises TypeError"),
         (Remembering, "a_repeated_handler_has_one_effect", "after a conflict"),
-        (Remembering, "an_engine_keeps_nothing_outside_its_view", "with an engine made anew"),
-        (Remembering, "a_mount_made_anew_sees_nothing_old", "in a mount made anew"),
-        (WithAClockOfItsOwn, "an_engine_keeps_nothing_outside_its_view", "other records are left"),
+        (Remembering, "an_engine_keeps_nothing_outside_its_view", "with a new engine instance"),
+        (Remembering, "a_mount_made_anew_sees_nothing_old", "in a recreated mount"),
+        (WithAClockOfItsOwn, "an_engine_keeps_nothing_outside_its_view", "the stored records differ"),
         (WritingReader, "reads_write_only_where_that_is_declared", "has written"),
         (Talking, "nothing_secret_shows", "the log or the output shows a secret"),
         (Dialling, "handlers_do_nothing_outside_their_view", "socket.sendto"),
@@ -187,6 +187,6 @@ def test_samples_that_use_nothing_or_expect_something_else_are_no_proof() -> Non
     kit = Conformance(Counters, [Sample("update", "counters/a", answers={"value": 5})])
     with pytest.raises(NotConforming, match=r"read counters/\{name\}: no sample uses it"):
         kit.samples_use_every_operation()
-    with pytest.raises(NotConforming, match="the answer's value is not as expected"):
+    with pytest.raises(NotConforming, match="the response's value is not as expected"):
         kit.samples_are_served_as_expected()
     Conformance(Counters, SAMPLES[:1], unused=["read counters/{name}"]).samples_use_every_operation()

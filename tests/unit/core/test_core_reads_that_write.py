@@ -79,7 +79,7 @@ async def test_a_read_that_writes_and_is_sent_again_under_its_id_takes_effect_on
 async def test_a_read_that_does_not_say_that_it_writes_gives_no_lease() -> None:
     node = await CoreNode(engines=[Counting()]).bootstrap()
     await node.ask("update", "sys/mounts/count", {"type": "counting"})
-    with pytest.raises(AssertionError, match="must say that it writes"):
+    with pytest.raises(AssertionError, match="must declare `writes`"):
         await node.ask("read", "count/lease")
 
 

@@ -391,7 +391,7 @@ async def test_a_key_in_the_module_is_rotated_by_itself_and_keeps_no_other_waiti
 
 async def test_a_node_without_a_module_says_so() -> None:
     node = await mounted(None)
-    with pytest.raises(Unimplemented, match=r"`hsm` of every node's node\.yaml"):
+    with pytest.raises(Unimplemented, match=r"`hsm` to every node's node\.yaml"):
         await node.ask("update", "transit/versions/k", NEW)
 
 
