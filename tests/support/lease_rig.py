@@ -95,7 +95,7 @@ class LeaseRig:
         while seconds > 0:
             step = min(seconds, 4.0)
             self.monotonic += step
-            self.keeper._looked = self.monotonic
+            self.keeper._last_step_s = self.monotonic
             seconds -= step
 
     async def keep(self) -> None:

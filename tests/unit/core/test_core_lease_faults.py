@@ -70,7 +70,7 @@ async def test_leases_end_with_an_auth_method_whose_records_another_leader_remov
     rig = await LeaseRig().start()
     await rig.give(await logged_in(rig, token_type))
     await rig.ask("delete", "sys/auth/userpass")
-    while not rig.housekeeper._dropper.dropped:
+    while not rig.housekeeper._collector.dropped:
         await rig.housekeeper.step()
     rig.new_housekeeper()
     for _ in range(10):
@@ -87,7 +87,7 @@ async def test_a_lease_that_cannot_be_taken_back_keeps_no_auth_method_from_being
     for _ in range(10):
         await rig.housekeeper.step()
     await rig.keep()
-    assert rig.housekeeper._dropper.dropped == 1
+    assert rig.housekeeper._collector.dropped == 1
     assert len(await rig.live()) == 1
 
 
