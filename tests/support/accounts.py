@@ -51,8 +51,8 @@ class AccountsEngine(LeaseEngine):
     def __init__(self, outside: Outside) -> None:
         self.outside = outside
 
-    async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
-        response = await super()._give(ctx, view)
+    async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
+        response = await super()._issue(ctx, view)
         assert response.data is not None
         name = response.data["number"]
 

@@ -102,7 +102,7 @@ async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on(monkeypa
     monkeypatch.setattr(acting, "ACT_S", 0.05)
 
     class Hanging(AccountsEngine):
-        async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
+        async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             async def do(context: object) -> None:
                 await asyncio.Event().wait()
 
@@ -128,7 +128,7 @@ def test_too_many_acts_are_refused_before_anything_is_intended(monkeypatch: pyte
 
 async def test_nothing_is_given_of_a_mount_that_was_disabled_meanwhile() -> None:
     class Disabling(AccountsEngine):
-        async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
+        async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             async def do(context: object) -> None:
                 await rigs[0].ask("delete", "sys/mounts/lease")
 
@@ -142,8 +142,8 @@ async def test_nothing_is_given_of_a_mount_that_was_disabled_meanwhile() -> None
 
 async def test_what_is_made_while_its_lease_is_revoked_is_taken_back_also_where_the_caller_waits_for_that() -> None:
     class Revoked(AccountsEngine):
-        async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
-            response = await super()._give(ctx, view)
+        async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
+            response = await super()._issue(ctx, view)
             make = response.act.do
 
             async def do(context: object) -> None:
@@ -166,8 +166,8 @@ async def test_what_is_made_while_its_lease_is_revoked_is_taken_back_also_where_
 class Numbering(AccountsEngine):
     """An outside system that chooses something of the answer."""
 
-    async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
-        response = await super()._give(ctx, view)
+    async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
+        response = await super()._issue(ctx, view)
         make = response.act.do
 
         async def do(context: object) -> dict[str, str]:
@@ -193,8 +193,8 @@ async def test_a_request_that_is_sent_again_while_it_acts_is_answered_as_the_fir
     begun, goes_on, names = asyncio.Event(), asyncio.Event(), set[str]()
 
     class Slow(AccountsEngine):
-        async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
-            response = await super()._give(ctx, view)
+        async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
+            response = await super()._issue(ctx, view)
 
             async def do(context: object) -> None:
                 names.add(response.data["number"])
@@ -218,7 +218,7 @@ async def test_a_request_that_is_sent_again_learns_that_the_other_system_does_no
     begun, gives_up, acts = asyncio.Event(), asyncio.Event(), list[str]()
 
     class Away(AccountsEngine):
-        async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
+        async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             async def do(context: object) -> None:
                 acts.append("tried")
                 begun.set()

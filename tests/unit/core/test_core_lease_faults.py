@@ -110,8 +110,8 @@ async def test_tokens_swept_before_an_auth_method_went_are_looked_at_again() -> 
 
 async def test_ended_tokens_with_more_leases_than_one_write_holds_are_cleared_away() -> None:
     class Large(LeaseEngine):
-        async def _give(self, ctx: HandlerContext, view: StorageView) -> Response:
-            answer = await super()._give(ctx, view)
+        async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
+            answer = await super()._issue(ctx, view)
             assert answer.lease is not None
             private = {**answer.lease.private, "kept": "x" * 16_000}
             return msgspec.structs.replace(answer, lease=msgspec.structs.replace(answer.lease, private=private))
