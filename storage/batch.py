@@ -1,7 +1,7 @@
-"""The unit of change: what one request does to the replicated state, as ciphertext (laws 1 and 3).
+"""The unit of change: one request's writes to the replicated state, as ciphertext (laws 1 and 3).
 
-A Batch is made on the leader, travels through the log, and is applied on every replica in one atomic step. It carries
-no clock, no key and nothing readable.
+A Batch is built on the leader, replicated through the log, and applied atomically on every replica. It contains no
+timestamp, no encryption key and no plaintext.
 """
 
 from __future__ import annotations
@@ -30,15 +30,16 @@ class Put(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RequestRecord(msgspec.Struct, frozen=True, array_like=True):
-    """Makes a batch take effect once (Raft thesis, section 6.3): when `key` is known already, the batch changes
-    nothing and its outcome is the `response` recorded the first time."""
+    """Makes a batch idempotent (Raft thesis, section 6.3). If `key` is already recorded, the batch changes nothing and
+    its outcome is the `response` recorded the first time.
+    """
 
     key: bytes
     response: bytes
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """What a batch did in another cluster at this revision: it has no preconditions, for those held there."""
+    """The effect of a batch in another cluster at this revision. Its preconditions were checked there."""
 
     revision: int
     puts: tuple[Put, ...] = ()
@@ -47,10 +48,10 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Replicated(msgspec.Struct, frozen=True, array_like=True):
-    """Changes of another cluster, in their order. Their records keep the revisions that they have there.
+    """Changes from another cluster, in order. Their records keep their original revisions.
 
-    revision: how far revisions have come there; those given here go on above.
-    restored_at: the revision that all records there have at least, because its state was restored then; 0 for none.
+    revision: the other cluster's latest revision; local revisions continue above it.
+    restored_at: the revision of the other cluster's last restore, the minimum of all its records; 0 for none.
     """
 
     changes: tuple[Change, ...]
@@ -59,12 +60,12 @@ class Replicated(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True):
-    """Puts, deletes and preconditions of one request. Either all of it happens, or nothing.
+    """The puts, deletes and preconditions of one request, applied atomically.
 
-    puts, deletes: each key at most once over both.
-    preconditions: checked against the state that all earlier batches left.
-    request: set for a write that carries a request id.
-    replicated: what another cluster did; takes effect before the puts and deletes.
+    puts, deletes: each key appears at most once in both together.
+    preconditions: checked against the state after all earlier batches.
+    request: set for a write that has a request id.
+    replicated: changes from another cluster, applied before the puts and deletes.
     """
 
     puts: tuple[Put, ...] = ()
@@ -75,7 +76,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def written(self) -> list[bytes]:
-        """The keys that it writes."""
+        """The keys that the batch writes."""
         own = [put.key for put in self.puts]
         own += self.deletes
         if self.replicated is None:

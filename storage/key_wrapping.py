@@ -167,7 +167,7 @@ def unwrap(blob: bytes, root_key: bytes, known: Sequence[bytes] = ()) -> tuple[b
     if key not in held and not any(
         hmac.compare_digest(origin, candidate) for own in held for candidate in (own, _origin(own))
     ):
-        raise _does_not_open()
+        raise _undecryptable()
     wrapping = Wrapping(link=stored_link, prefix=wrapped[:prefix_bytes], key=key, origin=origin, secrets=secrets)
     return plaintext[KEY_BYTES:], wrapping
 
@@ -230,7 +230,7 @@ def _decrypt(keys: Iterable[bytes], blob: bytes, prefix_bytes: int, purpose: byt
         for key in keys:
             with suppress(InvalidTag):
                 return key, _cipher(key).decrypt(blob[prefix_bytes:end], blob[end:], purpose + blob[:end])
-    raise _does_not_open()
+    raise _undecryptable()
 
 
 def _received_keys(header: Header, root_keys: Iterable[bytes]) -> list[bytes]:
@@ -257,7 +257,7 @@ def _cipher(key: bytes) -> AESGCM:
     return AESGCM(key)
 
 
-def _does_not_open() -> Corruption:
+def _undecryptable() -> Corruption:
     return Corruption(
         "the stored keyring cannot be decrypted: either the root key is wrong (check that the shares belong"
         " to this cluster) or the stored bytes were changed (restore them from a peer or a snapshot)"

@@ -124,7 +124,7 @@ class Transaction:
             return await work_out(self)
         kept = self._cache.find(name)
         if kept is None:
-            part = _Part(self._reader, self._barrier, self._cache)
+            part = _WatchingTransaction(self._reader, self._barrier, self._cache)
             try:
                 kept = CachedValue(await work_out(part), part.watches)
                 if bytes_max is None or part.bytes_read <= bytes_max:
@@ -377,7 +377,7 @@ class Transaction:
         return _cost(key, self._written[key]) if key in self._written else 0
 
 
-class _Part(Transaction):
+class _WatchingTransaction(Transaction):
     """The transaction through which a cached value is computed. It watches every record before reading it."""
 
     def __init__(self, reader: Reader, barrier: Barrier, cache: RecordCache) -> None:

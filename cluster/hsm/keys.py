@@ -17,8 +17,8 @@ from pkcs11.util.rsa import decode_rsa_private_key, encode_rsa_public_key
 from holdfast.cluster.hsm.orders import Answer, Order
 
 _TAG_BITS = 128
-_LOCKED = {Attribute.SENSITIVE: True, Attribute.EXTRACTABLE: False}
-_NOT_KEPT = {Attribute.TOKEN: False}
+_NON_EXTRACTABLE = {Attribute.SENSITIVE: True, Attribute.EXTRACTABLE: False}
+_SESSION_OBJECT = {Attribute.TOKEN: False}
 _READABLE = {Attribute.TOKEN: False, Attribute.SENSITIVE: False, Attribute.EXTRACTABLE: True}
 
 _CURVES = {"ecdsa-p256": "secp256r1", "ecdsa-p256k": "secp256k1", "ecdsa-p384": "secp384r1", "ecdsa-p521": "secp521r1"}
@@ -44,21 +44,43 @@ _HMACS = {"sha1": Mechanism.SHA_1_HMAC} | {
 _HMAC_BITS = 512
 """The size of an HMAC secret. Tokens reject secrets that are shorter than the hash."""
 
-_UNABLE = frozenset({
-    "MechanismInvalid", "MechanismParamInvalid", "KeyTypeInconsistent", "KeySizeRange", "FunctionNotSupported",
-    "ArgumentsBad", "KeyFunctionNotPermitted", "CurveNotSupported", "DomainParamsInvalid",
-})  # fmt: skip
-_TAKES_NONE = frozenset({
-    "TemplateInconsistent", "TemplateIncomplete", "AttributeValueInvalid", "AttributeTypeInvalid", "AttributeReadOnly",
-    "FunctionRejected", "ActionProhibited",
-})  # fmt: skip
+_UNSUPPORTED = frozenset(
+    {
+        "MechanismInvalid",
+        "MechanismParamInvalid",
+        "KeyTypeInconsistent",
+        "KeySizeRange",
+        "FunctionNotSupported",
+        "ArgumentsBad",
+        "KeyFunctionNotPermitted",
+        "CurveNotSupported",
+        "DomainParamsInvalid",
+    }
+)
+_IMPORT_REJECTED = frozenset(
+    {
+        "TemplateInconsistent",
+        "TemplateIncomplete",
+        "AttributeValueInvalid",
+        "AttributeTypeInvalid",
+        "AttributeReadOnly",
+        "FunctionRejected",
+        "ActionProhibited",
+    }
+)
 """The errors of HSMs that do not allow importing private keys, or not with these attributes."""
 
-_OPENS_NOT = frozenset({
-    "EncryptedDataInvalid", "EncryptedDataLenRange", "DataInvalid", "DataLenRange", "WrappedKeyInvalid",
-    "WrappedKeyLenRange",
-})  # fmt: skip
-_VAGUE = frozenset({"GeneralError", "FunctionFailed"})
+_INVALID_CIPHERTEXT = frozenset(
+    {
+        "EncryptedDataInvalid",
+        "EncryptedDataLenRange",
+        "DataInvalid",
+        "DataLenRange",
+        "WrappedKeyInvalid",
+        "WrappedKeyLenRange",
+    }
+)
+_AMBIGUOUS = frozenset({"GeneralError", "FunctionFailed"})
 """Errors that any HSM returns when it is broken, and that some, including SoftHSM, return for invalid ciphertext."""
 
 
@@ -82,11 +104,13 @@ def carry_out(session: Any, order: Order) -> Answer:
         return Answer(problem="key", message="the HSM does not hold the key")
     except Exception as error:  # noqa: BLE001 - see above; its text might quote what it was given
         name = type(error).__name__
-        if name in _OPENS_NOT or (order.does in ("decrypt", "unwrap") and name in _VAGUE and _works(session)):
+        if name in _INVALID_CIPHERTEXT or (
+            order.does in ("decrypt", "unwrap") and name in _AMBIGUOUS and _works(session)
+        ):
             return Answer(problem="value", message=name)
-        if order.operation == "import" and name in _UNABLE | _TAKES_NONE:
+        if order.operation == "import" and name in _UNSUPPORTED | _IMPORT_REJECTED:
             return Answer(problem="import", message=name)
-        if name in _UNABLE:
+        if name in _UNSUPPORTED:
             return Answer(problem="algorithm", message=name)
         return Answer(problem="away", message=f"the {order.does or order.operation} operation failed ({name})")
 
@@ -97,15 +121,15 @@ def _generate(session: Any, order: Order) -> bytes:
     _make_hmac_key(session, order)
     named = {"id": order.id, "label": order.label, "store": True}
     if order.type in _AES:
-        session.generate_key(KeyType.AES, _AES[order.type], template=_LOCKED, **named)
+        session.generate_key(KeyType.AES, _AES[order.type], template=_NON_EXTRACTABLE, **named)
         return b""
-    pair = {"public_template": _NOT_KEPT, "private_template": _LOCKED, **named}
+    pair = {"public_template": _SESSION_OBJECT, "private_template": _NON_EXTRACTABLE, **named}
     if order.type in _CURVES:
         curve = {Attribute.EC_PARAMS: encode_named_curve_parameters(_CURVES[order.type])}
         public, _ = session.create_domain_parameters(KeyType.EC, curve, local=True).generate_keypair(**pair)
-        return _given_out(public, encode_ec_public_key)
+        return _export_public_key(public, encode_ec_public_key)
     public, _ = session.generate_keypair(KeyType.RSA, int(order.type.removeprefix("rsa-")), **pair)
-    return _given_out(public, encode_rsa_public_key)
+    return _export_public_key(public, encode_rsa_public_key)
 
 
 def _import(session: Any, order: Order) -> None:
@@ -129,20 +153,22 @@ def _import(session: Any, order: Order) -> None:
         in_curve = order.type in _CURVES
         attributes = {**decode_ec_private_key(der), Attribute.SIGN: True} if in_curve else decode_rsa_private_key(der)
     named = {Attribute.ID: order.id, Attribute.LABEL: order.label, Attribute.TOKEN: True, Attribute.PRIVATE: True}
-    session.create_object({**attributes, **_LOCKED, **named})
+    session.create_object({**attributes, **_NON_EXTRACTABLE, **named})
 
 
 def _make_hmac_key(session: Any, order: Order) -> None:
     """Generate the HMAC secret for a key, if the token supports it."""
     named = {"id": order.id, "label": order.label, "store": True}
     try:
-        session.generate_key(KeyType.GENERIC_SECRET, _HMAC_BITS, template={**_LOCKED, Attribute.SIGN: True}, **named)
+        session.generate_key(
+            KeyType.GENERIC_SECRET, _HMAC_BITS, template={**_NON_EXTRACTABLE, Attribute.SIGN: True}, **named
+        )
     except pkcs11.PKCS11Error as error:
-        if type(error).__name__ not in _UNABLE | _TAKES_NONE:
+        if type(error).__name__ not in _UNSUPPORTED | _IMPORT_REJECTED:
             raise
 
 
-def _given_out(public: Any, encode: Callable[[Any], bytes]) -> bytes:
+def _export_public_key(public: Any, encode: Callable[[Any], bytes]) -> bytes:
     """Encode a public key and destroy its session object."""
     encoded = bytes(encode(public))
     public.destroy()
@@ -166,16 +192,16 @@ def _use(session: Any, order: Order) -> bytes:
     else:
         key = session.get_key(object_class=ObjectClass.PRIVATE_KEY, **named)
     if symmetric:
-        return _encrypted_or_wrapped(session, key, order)
+        return _use_symmetric(session, key, order)
     if order.does == "sign":
-        return _signed(key, order)
+        return _sign(key, order)
     if order.algorithm in _OAEP:
         how = {"mechanism": Mechanism.RSA_PKCS_OAEP, "mechanism_param": _OAEP[order.algorithm]}
         return bytes(key.decrypt(order.value, **how))
     return bytes(key.decrypt(order.value, mechanism=Mechanism.RSA_PKCS))
 
 
-def _signed(key: Any, order: Order) -> bytes:
+def _sign(key: Any, order: Order) -> bytes:
     """Sign a digest. An ECDSA signature is r and s concatenated, as in JSON Web Signature."""
     if order.algorithm in _DIGEST_INFO:
         return bytes(key.sign(_DIGEST_INFO[order.algorithm] + order.value, mechanism=Mechanism.RSA_PKCS))
@@ -185,7 +211,7 @@ def _signed(key: Any, order: Order) -> bytes:
     return bytes(key.sign(order.value, mechanism=Mechanism.ECDSA))
 
 
-def _encrypted_or_wrapped(session: Any, key: Any, order: Order) -> bytes:
+def _use_symmetric(session: Any, key: Any, order: Order) -> bytes:
     how: dict[str, Any] = {"mechanism": Mechanism.AES_GCM}
     if order.algorithm.endswith("GCM"):
         how["mechanism_param"] = GCMParams(order.iv, order.aad or None, _TAG_BITS)

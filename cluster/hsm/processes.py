@@ -43,7 +43,7 @@ class Hsm:
         self._idle: list[Process] = []
         self._busy: set[Process] = set()
         self._closed = False
-        self._away = ""
+        self._last_failure = ""
         """The reason for the last failure, or empty."""
 
     async def generate(self, label: str, which: bytes, kind: str) -> bytes:
@@ -103,14 +103,14 @@ class Hsm:
         order = msgspec.structs.replace(order, seconds=seconds)
         try:
             async with asyncio.timeout(seconds), self._turns:
-                answer = await self._answer(order)
+                answer = await self._dispatch(order)
         except TimeoutError:
-            raise self._is_away(f"it did not respond within {seconds:g} s") from None
+            raise self._unavailable(f"it did not respond within {seconds:g} s") from None
         except _HsmUnavailable as problem:
-            raise self._is_away(str(problem)) from None
-        if self._away:
+            raise self._unavailable(str(problem)) from None
+        if self._last_failure:
             _log.info("hsm_back")
-            self._away = ""
+            self._last_failure = ""
         match answer.problem:
             case "value":
                 raise InvalidArgument(
@@ -134,14 +134,14 @@ class Hsm:
                 )
         return answer.data
 
-    def _is_away(self, why: str) -> Unavailable:
+    def _unavailable(self, why: str) -> Unavailable:
         """Return the error for an unavailable HSM, and log the reason if it changed."""
-        if why != self._away and not self._closed:
+        if why != self._last_failure and not self._closed:
             _log.warning("hsm_away", problem=why)
-            self._away = why
+            self._last_failure = why
         return Unavailable(f"the HSM cannot be used: {why}. Try again, and check `hsm` in node.yaml")
 
-    async def _answer(self, order: Order) -> Answer:
+    async def _dispatch(self, order: Order) -> Answer:
         """Run a request on an idle worker, or on a new one.
 
         After a token outage, an existing session may no longer find keys, so only a new worker's failure is final.
@@ -149,7 +149,7 @@ class Hsm:
         while self._idle:
             process = self._idle.pop()
             try:
-                answer = await self._ask(process, order)
+                answer = await self._run_on(process, order)
             except _HsmUnavailable as problem:
                 _log.info("hsm_session_ended", problem=str(problem))
                 continue
@@ -158,10 +158,10 @@ class Hsm:
             self._idle.remove(process)
             await kill(process)
         async with self._logging_in:
-            process = await self._logged_in()
-        return await self._ask(process, order)
+            process = await self._start_worker()
+        return await self._run_on(process, order)
 
-    async def _logged_in(self) -> Process:
+    async def _start_worker(self) -> Process:
         if self._closed:
             raise _HsmUnavailable("this node is sealed")
         try:
@@ -178,7 +178,7 @@ class Hsm:
             raise _HsmUnavailable(answer.message)
         return process
 
-    async def _ask(self, process: Process, order: Order) -> Answer:
+    async def _run_on(self, process: Process, order: Order) -> Answer:
         """Run a request on a worker. On failure, kill the worker and raise _HsmUnavailable."""
         answer = await self._exchange(process, order)
         if answer.problem == "away" or self._closed:

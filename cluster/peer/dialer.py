@@ -62,9 +62,13 @@ class Dialer:
     async def dial(self, peer: str, address: str, kind: Kind, owner: SessionOwner) -> Session:
         """Return an open session to `peer`. Raises DialFailed, possibly after `owner` was notified of the session."""
         session = Session(
-            owner, limits=self._limits, counters=self._counters, sessions=self._sessions, expect=(peer, kind),
+            owner,
+            limits=self._limits,
+            counters=self._counters,
+            sessions=self._sessions,
+            expect=(peer, kind),
             judge=self._judge,
-        )  # fmt: skip
+        )
         try:
             host, port = split_address(address)
         except ValueError as error:

@@ -35,13 +35,13 @@ REMOTE_CONNECT_S = 5.0
 """The connect timeout for a node of another cluster, which may be far away."""
 
 
-class _Life(enum.Enum):
+class _Lifecycle(enum.Enum):
     NEW = "new"
     RUNNING = "running"
     STOPPED = "stopped"
 
 
-def _nobody_else(_node_id: str, _kind: Kind) -> bool:
+def _deny_all(_node_id: str, _kind: Kind) -> bool:
     return False
 
 
@@ -65,7 +65,7 @@ class PeerNetwork:
         node_id: str,
         bind: str,
         tls: PeerTls,
-        allow: Callable[[str, Kind], bool] = _nobody_else,
+        allow: Callable[[str, Kind], bool] = _deny_all,
         lineage: Callable[[], bytes] = bytes,
         judge: Judge = anyone,
         limits: PeerLimits | None = None,
@@ -84,7 +84,7 @@ class PeerNetwork:
         self._log = structlog.get_logger("holdfast.peer").bind(node_id=node_id)
         self._quiet = QuietLog(self._log, clock=time.monotonic, interval_s=self._limits.log_interval_s)
         self._counters = Counters()
-        self._life = _Life.NEW
+        self._lifecycle = _Lifecycle.NEW
         self._peers: dict[str, str] = {}
         self._guests: frozenset[str] = frozenset()
         self._sessions: set[Session] = set()
@@ -106,9 +106,12 @@ class PeerNetwork:
             log=self._quiet,
         )
         self._dialer = Dialer(
-            contexts=self._current_contexts, judge=judge, limits=self._limits, counters=self._counters,
+            contexts=self._current_contexts,
+            judge=judge,
+            limits=self._limits,
+            counters=self._counters,
             sessions=self._sessions,
-        )  # fmt: skip
+        )
         self._listener = Listener(
             bind,
             contexts=self._current_contexts,
@@ -199,9 +202,9 @@ class PeerNetwork:
 
     async def start(self) -> None:
         """Listen, and dial the peers. Raises FailedPrecondition when the port cannot be opened."""
-        assert self._life is _Life.NEW, "start is called once"
+        assert self._lifecycle is _Lifecycle.NEW, "start is called once"
         await self._listener.start()
-        self._life = _Life.RUNNING
+        self._lifecycle = _Lifecycle.RUNNING
         self._log.info("peer_port_open", address=self.address, certificate_not_after_s=self._contexts.not_after_s)
         self._follow_peers()
 
@@ -210,9 +213,9 @@ class PeerNetwork:
 
         On return, no task or socket remains. Does nothing if the network is not running.
         """
-        if self._life is not _Life.RUNNING:
+        if self._lifecycle is not _Lifecycle.RUNNING:
             return
-        self._life = _Life.STOPPED
+        self._lifecycle = _Lifecycle.STOPPED
         await self._listener.stop()
         await asyncio.gather(self._calls.drain(), self._remote_calls.drain())
         for _, task in self._raft_links.values():
@@ -299,7 +302,7 @@ class PeerNetwork:
     def _follow_peers(self) -> None:
         """Update the links and sessions to match the last `set_peers`."""
         self._incoming.judge_again("no_longer_a_peer")
-        if self._life is not _Life.RUNNING:
+        if self._lifecycle is not _Lifecycle.RUNNING:
             return
         for gone in self._call_links.keys() - self._peers.keys():
             self._tasks.spawn(self._call_links.pop(gone).close("no_longer_a_peer"), name=f"peer close {gone}")

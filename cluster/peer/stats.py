@@ -72,13 +72,13 @@ class QuietLog:
 
     def warning(self, event: str, *, cause: str, about: str = "", **fields: Any) -> None:
         """Log, unless the same `event`, `cause` and `about` (a node id) were logged less than an interval ago."""
-        self._say(self._log.warning, event, cause, about, fields)
+        self._emit(self._log.warning, event, cause, about, fields)
 
     def info(self, event: str, *, about: str, **fields: Any) -> None:
         """Log like `warning`, at the info level."""
-        self._say(self._log.info, event, "", about, fields)
+        self._emit(self._log.info, event, "", about, fields)
 
-    def _say(self, say: Callable[..., Any], event: str, cause: str, about: str, fields: dict[str, Any]) -> None:
+    def _emit(self, say: Callable[..., Any], event: str, cause: str, about: str, fields: dict[str, Any]) -> None:
         key = (event, f"{cause}/{about}")
         now = self._clock()
         last, left_out = self._last.get(key, (now - self._interval_s, 0))

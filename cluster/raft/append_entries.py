@@ -37,7 +37,7 @@ def accept(journal: Journal, commit: int, message: Append) -> Verdict:
         return Verdict(accepted=False, index=_conflict_hint(journal, commit, message.prev_index, previous.term))
     if previous is not None and previous.digest != message.prev_digest:
         raise _diverged(message.prev_index)
-    fresh = _first_fresh(journal, commit, message.entries)
+    fresh = _count_existing(journal, commit, message.entries)
     new = message.entries[fresh:]
     if new:
         _check_chain(journal, new)
@@ -59,7 +59,7 @@ def reaches(journal: Journal, at: Position) -> bool:
     return True
 
 
-def _first_fresh(journal: Journal, commit: int, entries: tuple[Entry, ...]) -> int:
+def _count_existing(journal: Journal, commit: int, entries: tuple[Entry, ...]) -> int:
     """Return how many of the entries the log already has. Raise Diverged on a conflict with a committed entry."""
     for offset, entry in enumerate(entries):
         if entry.index < journal.base.index:

@@ -162,13 +162,13 @@ class Autopilot:
             if node_id != self._self_id and not self.healthy(node_id)
         ]
         for heard_s, node_id in sorted(dead):
-            if now_s - heard_s >= config.dead_server_last_contact_threshold_s and self._can_do_without(
+            if now_s - heard_s >= config.dead_server_last_contact_threshold_s and self._is_safe_to_remove(
                 node_id, config, views
             ):
                 return node_id
         return None
 
-    def _can_do_without(self, node_id: str, config: AutopilotConfig, views: Mapping[str, ServerView]) -> bool:
+    def _is_safe_to_remove(self, node_id: str, config: AutopilotConfig, views: Mapping[str, ServerView]) -> bool:
         voters = [name for name, view in views.items() if view.voter]
         left = [name for name in voters if name != node_id]
         needed = max(majority(len(voters)), majority(len(left)))

@@ -64,9 +64,12 @@ class AutopilotDriver:
             progress = leadership.progress.get(member.node_id)
             if progress is not None:
                 views[member.node_id] = ServerView(
-                    member.voter, progress.connected, progress.contact_s, progress.match,
+                    member.voter,
+                    progress.connected,
+                    progress.contact_s,
+                    progress.match,
                     progress.needs_snapshot or not progress.is_whole,
-                )  # fmt: skip
+                )
             elif member.node_id == self._self_id:
                 views[member.node_id] = ServerView(member.voter, True, now_s, self._journal.synced)
         return views

@@ -183,7 +183,7 @@ class RaftDriver:
         self._tick_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_s = float("inf")
-        self._hearing = False
+        self._reading_sockets = False
         self._listeners: list[Listener] = []
         self._entry_listener: EntryListener | None = None
         self._role_listeners: list[RoleListener] = []
@@ -274,12 +274,12 @@ class RaftDriver:
         if late:
             # The process was starved of CPU. Read the sockets before concluding that a peer is silent: the loop polls
             # them between the two `call_soon` callbacks.
-            self._hearing = True
+            self._reading_sockets = True
             self._loop.call_soon(self._loop.call_soon, self._tick)
         else:
             self._tick()
 
-    def _rest(self, machine: Raft) -> None:
+    def _set_timer(self, machine: Raft) -> None:
         """Set the timer to fire no later than the machine's next deadline."""
         now_s, due_s = self._runtime.monotonic(), machine.due_s
         if due_s <= now_s:  # work that is still overdue after a tick is waiting for an event
@@ -296,11 +296,11 @@ class RaftDriver:
             self._loop.call_soon(self._tick)
 
     def _tick(self) -> None:
-        self._tick_scheduled = self._hearing = False
+        self._tick_scheduled = self._reading_sockets = False
         machine = self._machine
         if machine is not None:
             self._guarded(machine.doTick)
-            self._rest(machine)
+            self._set_timer(machine)
 
     def _guarded(self, step: Callable[[], None]) -> None:
         """Run one step of the machine and notify the listeners.
@@ -373,7 +373,7 @@ class RaftDriver:
 
     def overdue(self) -> bool:
         return (
-            self._hearing or self._runtime.monotonic() - self._timer_due_s > self._timing.tick_s + _EARLY_S
+            self._reading_sockets or self._runtime.monotonic() - self._timer_due_s > self._timing.tick_s + _EARLY_S
         ) and not self._ended
 
     # These methods raise Unavailable before `start`, and keep working after a Fatal.

@@ -35,7 +35,7 @@ _LOG_END = b"m"
 _META = b"m"
 _CONFIGURATION = b"c"
 _RESTART = b"i"
-_WRONG = b"w"
+_CONDEMNED = b"w"
 
 
 class _Meta(msgspec.Struct, frozen=True, array_like=True):
@@ -85,7 +85,7 @@ class Journal(LogEntries, JournalInterface):
         self._in_flight: int | None = None
         self._restart: Restart | None = None
         self.stamp: Callable[[], int] = lambda: self.last.cluster_time_ms
-        if store.get(_WRONG) is not None:
+        if store.get(_CONDEMNED) is not None:
             raise Diverged(
                 "this node stopped because its records were found to be corrupt, and does not start with them"
                 " again. " + REPLACE
@@ -232,7 +232,7 @@ class Journal(LogEntries, JournalInterface):
         The mark is durable on return, independently of pending changes. The caller stops the node. Raises
         StorageFailed.
         """
-        self._store.write([(_WRONG, b"")])
+        self._store.write([(_CONDEMNED, b"")])
         self._store.sync()
 
     # A snapshot replaces the state and the log, which are separate stores. `announce_restart` is synced before the
@@ -285,9 +285,15 @@ class Journal(LogEntries, JournalInterface):
         """Write the pending changes as one batch, and return the job that makes it durable. One sync at a time."""
         assert self._in_flight is None, "one sync at a time"
         meta = _Meta(
-            FORMAT, self._term, self._vote, self._base, self.last_index, self._vouched, self._founded,
+            FORMAT,
+            self._term,
+            self._vote,
+            self._base,
+            self.last_index,
+            self._vouched,
+            self._founded,
             *self._owed,
-        )  # fmt: skip
+        )
         self._puts[_META] = msgspec.msgpack.encode(meta)
         self._store.write(list(self._puts.items()), list(self._deletes))
         self._puts, self._deletes = {}, {}

@@ -60,7 +60,7 @@ class Leadership:
         self.heartbeat_due_s = now_s
         self._in_use = True
         """Whether a read has used the lease since the last round."""
-        self._shown_index = 0
+        self._broadcast_index = 0
         self._commit_due_s = float("inf")
         self._in_contact_until_s = float("-inf")
         self._shared: tuple[tuple[int, ...], Append] | None = None
@@ -184,7 +184,7 @@ class Leadership:
         """Return the highest index that is durable on every member that keeps up. The others will need a snapshot."""
         last = self._journal.last_index
         held = [p.match for p in self.progress.values() if p.match < last and self._keeps_up(p)]
-        if self.held_from is not None and self._may_be_kept(self.held_from):
+        if self.held_from is not None and self._may_be_retained(self.held_from):
             held.append(self.held_from)
         return min([self._journal.synced, *held])
 
@@ -192,9 +192,9 @@ class Leadership:
         """Return whether to retain the log for a member: it is new or had recent contact, and is not too far behind."""
         if progress.needs_snapshot or progress.contact_s < self._round_s - self._timing.away_s:
             return False
-        return self._may_be_kept(progress.match or self._journal.base.index)  # 0: not known yet
+        return self._may_be_retained(progress.match or self._journal.base.index)  # 0: not known yet
 
-    def _may_be_kept(self, index: int) -> bool:
+    def _may_be_retained(self, index: int) -> bool:
         """Return whether the log has all entries after `index`, and they are within the lag limit for one member."""
         if index == self._journal.last_index:
             return True
@@ -225,9 +225,9 @@ class Leadership:
         """Start a round: send every connected member its missing entries, or a heartbeat."""
         self._round_s = now_s
         self._stamp = max(self._stamp + 1, int(now_s * _STAMPS_PER_S))
-        used = self._in_use or self._journal.last_index != self._shown_index
+        used = self._in_use or self._journal.last_index != self._broadcast_index
         self.heartbeat_due_s = now_s + (self._timing.heartbeat_s if used else self._timing.idle_heartbeat_s)
-        self._in_use, self._shown_index = False, self._journal.last_index
+        self._in_use, self._broadcast_index = False, self._journal.last_index
         self._commit_due_s = float("inf")
         if self.read_ready:
             self.rounds.begin(self._stamp, self.commit)
@@ -275,9 +275,7 @@ class Leadership:
         previous = self._journal.at(progress.next - 1)
         if previous is None:
             return self._append(self._without_log(node_id), (), probe=True)
-        room = progress.has_room(
-            window_bytes=self._limits.window_bytes, window_messages=self._limits.window_messages
-        )  # fmt: skip
+        room = progress.has_room(window_bytes=self._limits.window_bytes, window_messages=self._limits.window_messages)
         probe = progress.mode is Mode.PROBE
         # Followers at the same position share one message, which is encoded only once.
         states = (self.comparison.sample.index, self.comparison.agreed.index)

@@ -49,7 +49,9 @@ class MemberChanges:
             raise Conflict(
                 "another membership change is in progress, or the leader was just elected; try again in a moment"
             )
-        _check_left(leadership, self._journal.configurations.voters, configuration.voters, now_s, force=force)
+        _check_remaining_voters(
+            leadership, self._journal.configurations.voters, configuration.voters, now_s, force=force
+        )
         self._waiting[self._append(configuration)] = on_done
 
     def promote_learners(self, leadership: Leadership, now_s: float, *, may_vote: Callable[[str], bool]) -> None:
@@ -92,7 +94,7 @@ class MemberChanges:
             on_done(error())
 
 
-def _check_left(
+def _check_remaining_voters(
     leadership: Leadership, before: Sequence[str], left: Sequence[str], now_s: float, *, force: bool
 ) -> None:
     """Raise FailedPrecondition if removing a voter would leave no reliable majority.

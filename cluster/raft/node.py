@@ -49,7 +49,7 @@ from holdfast.storage.listing import children
 T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 
-_APART = (
+_SPLIT_CLUSTER_ADVICE = (
     "the peer was recovered from quorum loss without this node, but this node's cluster is still working:"
     " there are now two clusters. See docs/operations/quorum-recovery.md"
 )
@@ -247,12 +247,12 @@ class RaftNode(RaftDriver):
             self._wake()
         elif verdict is Verdict.REFUSE and lineage != self._other_lineage:
             self._other_lineage = lineage
-            _log.error("cluster_recovered_apart", peer=peer, advice=_APART)
+            _log.error("cluster_recovered_apart", peer=peer, advice=_SPLIT_CLUSTER_ADVICE)
         elif verdict is Verdict.LEFT_BEHIND:
-            self._leave(lineage)
+            self._stop_excluded(lineage)
         return verdict in (Verdict.SPEAK, Verdict.FOUNDED)
 
-    def _leave(self, lineage: bytes) -> None:
+    def _stop_excluded(self, lineage: bytes) -> None:
         try:
             self._on_left_behind(lineage)
         except Fatal as error:
@@ -306,7 +306,7 @@ class RaftNode(RaftDriver):
         try:
             machine.transfer(chosen)
             asked = machine.leadership
-            return await self._within(future, timeout_s, lambda: settle(future, _late_transfer(asked)))
+            return await self._within(future, timeout_s, lambda: settle(future, _transfer_timeout_error(asked)))
         finally:
             self._transfers.discard(future)
             unsubscribe()
@@ -357,11 +357,11 @@ class RaftNode(RaftDriver):
         machine = self._running()
         if machine.leadership is None:
             raise not_leader(machine.leader_id)
-        return machine.piloting.state(machine.leadership)
+        return machine.autopilot.state(machine.leadership)
 
     def autopilot_config(self) -> AutopilotConfig:
         """Return the autopilot configuration."""
-        return self._running().piloting.config
+        return self._running().autopilot.config
 
     async def set_autopilot(
         self, change: Callable[[AutopilotConfig], AutopilotConfig], *, timeout_s: float
@@ -387,7 +387,7 @@ class RaftNode(RaftDriver):
         return await self._within(future, timeout_s, lambda: settle(future, late))
 
 
-def _late_transfer(leadership: Leadership | None) -> HoldfastError:
+def _transfer_timeout_error(leadership: Leadership | None) -> HoldfastError:
     """Return the error for a transfer that timed out. After TimeoutNow was sent, the transfer may still happen."""
     if leadership is None or leadership.successor_was_asked:
         return OutcomeUnknown(

@@ -56,7 +56,7 @@ class Outbox:
         """Deliver the message once the journal's current content is durable."""
         self._waiting.append((node_id, message))
         if len(self._waiting) > WAITING_MAX:
-            self._waiting = self._still_of_use()
+            self._waiting = self._without_redundant()
 
     @property
     def due(self) -> bool:
@@ -97,7 +97,7 @@ class Outbox:
         self.flush()
         self._on_synced()
 
-    def _still_of_use(self) -> list[tuple[str, Message]]:
+    def _without_redundant(self) -> list[tuple[str, Message]]:
         """Return the waiting messages without the redundant ones.
 
         While a disk hangs, every heartbeat adds an acknowledgement. An acknowledgement is redundant if a later one to

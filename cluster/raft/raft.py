@@ -85,7 +85,7 @@ _FREQUENT = frozenset({Append, AppendReply, Commit, ReadIndex, ReadIndexReply})
 _log = structlog.get_logger(__name__)
 
 
-class Condemning:
+class _CondemnOnCorruption:
     """A context manager that permanently marks the journal if its block finds the state corrupt or diverged."""
 
     def __init__(self, journal: Journal) -> None:
@@ -134,13 +134,16 @@ class Raft(Chassis):
         self._members_announced: tuple[tuple[str, ...], tuple[str, ...]] | None = None
         self._appended = False
         """Whether an entry was appended since the last broadcast."""
-        self._restless = False
-        self._settled_at = -1
+        self._maintenance_active = False
+        self._idle_at = -1
         """The last log index at which no maintenance work remained; -1 while some does."""
         self.proposals = Proposals(
-            queue_count=limits.queue_count, queue_bytes=limits.queue_bytes,
-            group_count=limits.group_count, group_bytes=limits.group_bytes, groups_in_flight=limits.groups_in_flight,
-        )  # fmt: skip
+            queue_count=limits.queue_count,
+            queue_bytes=limits.queue_bytes,
+            group_count=limits.group_count,
+            group_bytes=limits.group_bytes,
+            groups_in_flight=limits.groups_in_flight,
+        )
         self.barriers = Barriers(count_max=limits.reads, first_question=rng.getrandbits(62))
         self.on_entries: EntryListener | None = None
         self.machine = machine
@@ -148,8 +151,8 @@ class Raft(Chassis):
         self._jobs = 0
         self._run_uncounted = run_job
         self._contact = QuorumContact(clock(), timing, self.barriers.new_question)
-        self._doubted: set[str] = set()
-        self._condemned_if_wrong = Condemning(journal)
+        self._mismatched_peers: set[str] = set()
+        self._condemn_on_corruption = _CondemnOnCorruption(journal)
         self.node_id = node_id
         self.failed: Fatal | None = None
         self.leadership: Leadership | None = None
@@ -160,7 +163,7 @@ class Raft(Chassis):
         self._clock = clock
         self._rng = rng
         self._wake = wake
-        self._care_due_s = float("-inf")
+        self._maintenance_due_s = float("-inf")
         self._campaign = Campaign()
         self.leader_contact_s = float("-inf")
         self._votes_held_until_s = clock() + timing.election_min_s  # it may have followed a leader before a restart
@@ -183,25 +186,36 @@ class Raft(Chassis):
             on_failure=self._sync_failed,
         )
         super().__init__(node_id, journal=journal, transport=transport, timing=timing)
-        self._put_off_election(clock())
-        self._trimmer = LogCompactor(journal, machine, limits, run_job=self._run_job, on_failure=self._sync_failed)
+        self._reset_election_timer(clock())
+        self._compactor = LogCompactor(journal, machine, limits, run_job=self._run_job, on_failure=self._sync_failed)
         self._receiver = SnapshotReceiver(
-            home=home, run_job=self._run_job, send=self._send, term=lambda: self.term, wake=wake,
+            home=home,
+            run_job=self._run_job,
+            send=self._send,
+            term=lambda: self.term,
+            wake=wake,
             on_failure=self._sync_failed,
-        )  # fmt: skip
+        )
         self.commit = self.applied = reconcile(journal, machine)
         self._reporting = Reporting()
         self.scrub = Scrub(machine, timing, clock())
         self._changes = MemberChanges(journal, timing, self._append_members)
-        self.piloting = AutopilotDriver(node_id, journal, self._changes, timing, clock)
+        self.autopilot = AutopilotDriver(node_id, journal, self._changes, timing, clock)
         self._on_replaced = on_replaced
         self._keys_replaced_at = machine.keys_replaced_at
         self._copier = Copier(home, machine, self._run_job, purpose="backup", on_failure=self._sync_failed)
-        self._asking = ReadIndexQueries(
-            node_id, barriers=self.barriers, contact=self._contact, timing=timing, clock=clock,
-            leader_id=lambda: self.leader_id, leadership=lambda: self.leadership, term=lambda: self.term,
-            send=self._send, wake=wake,
-        )  # fmt: skip
+        self._read_index = ReadIndexQueries(
+            node_id,
+            barriers=self.barriers,
+            contact=self._contact,
+            timing=timing,
+            clock=clock,
+            leader_id=lambda: self.leader_id,
+            leadership=lambda: self.leadership,
+            term=lambda: self.term,
+            send=self._send,
+            wake=wake,
+        )
         self._handlers: dict[type[Message], Callable[[str, Any], None]] = {
             PreVote: self._on_pre_vote,
             PreVoteReply: self._on_pre_vote_reply,
@@ -211,8 +225,8 @@ class Raft(Chassis):
             AppendReply: self._on_append_reply,
             Commit: self._on_commit,
             TimeoutNow: self._on_timeout_now,
-            ReadIndex: self._asking.on_read_index,
-            ReadIndexReply: self._asking.on_read_index_reply,
+            ReadIndex: self._read_index.on_read_index,
+            ReadIndexReply: self._read_index.on_read_index_reply,
             SnapshotOffer: self._on_snapshot_offer,
             SnapshotChunk: self._on_snapshot_chunk,
             SnapshotProgress: self._on_snapshot_progress,
@@ -276,12 +290,12 @@ class Raft(Chassis):
         """Set whether this node can serve as the active node."""
         if eligible != self._announced_eligible:
             self.eligible = eligible
-            self._attend()
+            self._request_maintenance()
 
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
         """Register the staged content that a restore needs."""
         self.restores.prepare(sha256, content)
-        self._attend()
+        self._request_maintenance()
 
     def copy_state(self, on_copied: OnCopied) -> None:
         """Copy the state for a snapshot file. Raise Conflict while another copy is in progress."""
@@ -329,8 +343,8 @@ class Raft(Chassis):
     def due_s(self) -> float:
         """When the next tick is due if nothing calls `wake`."""
         due_s = self._election_due_s if self.leadership is None else self.leadership.due_s
-        rest_s = 0.0 if self._restless or self.barriers.count else self._timing.rest_s
-        return min(due_s, self._care_due_s + rest_s)
+        rest_s = 0.0 if self._maintenance_active or self.barriers.count else self._timing.rest_s
+        return min(due_s, self._maintenance_due_s + rest_s)
 
     def _onTick(self, timeToWait: float = 0.0) -> None:  # noqa: N802, N803, ARG002
         """Run one tick, replacing pysyncobj's. Callers use `doTick`."""
@@ -339,11 +353,11 @@ class Raft(Chassis):
         now_s = self._clock()
         self._note_step(now_s)
         self._check_quorum(now_s)
-        cares = now_s >= self._care_due_s + (self._timing.rest_s / 2 if self._is_settled else 0.0)
-        if cares:
-            self._care_due_s = now_s + self._timing.tick_s
+        maintenance = now_s >= self._maintenance_due_s + (self._timing.rest_s / 2 if self._is_idle else 0.0)
+        if maintenance:
+            self._maintenance_due_s = now_s + self._timing.tick_s
         if self.leadership is None and now_s >= self._election_due_s:
-            self._election_due(now_s)
+            self._on_election_timeout(now_s)
         committed = self.commit
         if self.leadership is not None:
             self._advance_commit(self.leadership)
@@ -351,37 +365,37 @@ class Raft(Chassis):
             self.log.note_founded()
         self._apply()
         if self.leadership is not None:
-            self._drive_leadership(self.leadership, now_s, committed, cares=cares)
-        self._asking.step(now_s, self.applied)
-        if cares:
-            self._care(now_s)
+            self._drive_leadership(self.leadership, now_s, committed, maintenance=maintenance)
+        self._read_index.step(now_s, self.applied)
+        if maintenance:
+            self._maintain(now_s)
         self._outbox.flush()
 
-    def _care(self, now_s: float) -> None:
+    def _maintain(self, now_s: float) -> None:
         """Run maintenance work, which need not follow every message or call immediately."""
         if self.role is Role.FOLLOWER:
-            self._asking.prove_contact(now_s)
-        with self._condemned_if_wrong:
+            self._read_index.prove_contact(now_s)
+        with self._condemn_on_corruption:
             self._compare_state()
             self.scrub.step(now_s)
         ready = self._receiver.ready
         if ready is not None:
             self._install_snapshot(ready)
         else:
-            self._trimmer.step()
-        self._restless = (
+            self._compactor.step()
+        self._maintenance_active = (
             self.scrub.active
             or self._receiver.active
             or (self._sender is not None and self._sender.active)
             or (self.role is Role.FOLLOWER and self._contact.asks and bool(self.leader_id))
         )
-        done = not self._restless and self.applied == self.log.last_index == self._trimmer.held
-        self._settled_at = self.applied if done else -1
+        done = not self._maintenance_active and self.applied == self.log.last_index == self._compactor.held
+        self._idle_at = self.applied if done else -1
 
     @property
-    def _is_settled(self) -> bool:
+    def _is_idle(self) -> bool:
         """Whether the last maintenance run left no work, and no entry was appended since."""
-        return self.log.last_index == self._settled_at and not (self.leadership and self.leadership.needs_snapshots)
+        return self.log.last_index == self._idle_at and not (self.leadership and self.leadership.needs_snapshots)
 
     # Membership
 
@@ -391,7 +405,7 @@ class Raft(Chassis):
         self.other_nodes = {self._links_transport.node(node_id) for node_id in contacts.addresses}
         if self.leadership is not None:
             self.leadership.follow_members(contacts.members(), self._connected, self._clock())
-            self._trimmer.held_by_all(self.leadership.trim_index())
+            self._compactor.held_by_all(self.leadership.trim_index())
         self._links_transport.dial(contacts.addresses, contacts.guests)
         configurations = self.log.configurations
         members = (configurations.peers, configurations.voters)
@@ -399,7 +413,7 @@ class Raft(Chassis):
             self._members_announced = members
             _log.info("members", members=list(configurations.peers), voters=list(configurations.voters))
 
-    def _may_say(self, node_id: str, message: Message) -> bool:
+    def _accepts_message(self, node_id: str, message: Message) -> bool:
         """Return whether to process a message.
 
         The local log may be outdated, so a node that it does not list may still be a leader or a candidate (Raft thesis
@@ -419,15 +433,15 @@ class Raft(Chassis):
         self._note_step(now_s)
         if type(message) is not AppendReply:  # a reply may restore quorum contact; the next tick checks
             self._check_quorum(now_s)
-        if self._may_say(node.id, message):
+        if self._accepts_message(node.id, message):
             self._handlers[type(message)](node.id, message)
             if type(message) not in _FREQUENT:
-                self._attend()
-            elif self._has_news:
+                self._request_maintenance()
+            elif self._has_work:
                 self._wake()
 
     @property
-    def _has_news(self) -> bool:
+    def _has_work(self) -> bool:
         """Whether a tick would have work to do."""
         leadership = self.leadership
         return (
@@ -439,7 +453,7 @@ class Raft(Chassis):
 
     def _synced(self) -> None:
         """Request a tick if a finished sync created work."""
-        if self._has_news:
+        if self._has_work:
             self._wake()
 
     def _SyncObj__onNodeConnected(self, node: Node) -> None:  # noqa: N802
@@ -460,7 +474,7 @@ class Raft(Chassis):
         if progress is not None:
             progress.connected = up
             progress.reset()
-        self._attend()
+        self._request_maintenance()
 
     # Sending messages and running jobs
 
@@ -479,9 +493,9 @@ class Raft(Chassis):
             return False
         return self._links_transport.send_to(node_id, message)
 
-    def _attend(self) -> None:
+    def _request_maintenance(self) -> None:
         """Request a tick that includes maintenance, after an infrequent event."""
-        self._care_due_s = float("-inf")
+        self._maintenance_due_s = float("-inf")
         self._wake()
 
     def _post(self, node_id: str, message: Message) -> None:
@@ -495,11 +509,11 @@ class Raft(Chassis):
         if node_id != self.node_id:
             self._send(node_id, message)
             if isinstance(message, VoteReply) and message.granted and self.role is Role.FOLLOWER:
-                self._put_off_election(now_s)  # the vote was sent only now
+                self._reset_election_timer(now_s)  # the vote was sent only now
         elif isinstance(message, VoteReply):
             # The vote requests were sent only now, and the other disks may be as slow as this one.
             self._votes_sent_s = now_s
-            self._put_off_election(now_s + min(self._outbox.last_sync_s, self._timing.disk_stall_s))
+            self._reset_election_timer(now_s + min(self._outbox.last_sync_s, self._timing.disk_stall_s))
             self._on_vote_reply(node_id, message)
 
     def _sync_failed(self, error: BaseException) -> None:
@@ -517,7 +531,7 @@ class Raft(Chassis):
         """Whether this node is a voter in the current configuration."""
         return self.node_id in self.log.configurations.voters
 
-    def _put_off_election(self, now_s: float) -> None:
+    def _reset_election_timer(self, now_s: float) -> None:
         self.election_deadline_s = now_s + self._SyncObj__generateRaftTimeout()
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
@@ -580,7 +594,7 @@ class Raft(Chassis):
         """Whether this node is not the leader and had no leader contact within the minimum election timeout."""
         return not self._leader_is_alive(self._clock())
 
-    def _follow(self, term: int, leader_id: str) -> None:
+    def _become_follower(self, term: int, leader_id: str) -> None:
         """Become (or stay) a follower in `term`."""
         now_s = self._clock()
         if term > self.term:
@@ -588,20 +602,25 @@ class Raft(Chassis):
         if self.role is not Role.FOLLOWER:
             self._campaign.end()
             self.set_role(Role.FOLLOWER)
-            self._put_off_election(now_s)
+            self._reset_election_timer(now_s)
         self.leader_id = leader_id
         if self.leadership is not None:
             ended, self.leadership = self.leadership, None
             self._leadership_ended(ended)
 
-    def _lead(self) -> None:
+    def _become_leader(self) -> None:
         """Become the leader and append the term's no-op, which reads and membership changes wait for."""
         now_s = self._clock()
         self._campaign.end()
         self.leadership = Leadership(
-            self_id=self.node_id, term=self.term, journal=self.log, timing=self._timing, limits=self._limits,
-            now_s=now_s, send=self._send,
-        )  # fmt: skip
+            self_id=self.node_id,
+            term=self.term,
+            journal=self.log,
+            timing=self._timing,
+            limits=self._limits,
+            now_s=now_s,
+            send=self._send,
+        )
         self.leadership.commit = self.commit
         self.log.stamp = lambda: self.leadership.cluster_time_ms(self._clock()) if self.leadership else 0
         self._leadership_began(self.leadership)
@@ -609,11 +628,11 @@ class Raft(Chassis):
 
     # Elections: campaigning
 
-    def _election_due(self, now_s: float) -> None:
+    def _on_election_timeout(self, now_s: float) -> None:
         """Handle an election timeout: start a pre-vote if this node may campaign."""
         if not (self.log.settled or self._disk_is_stalled(now_s)):
             return  # this node's vote is still being synced; wait for its effect
-        self._put_off_election(now_s)
+        self._reset_election_timer(now_s)
         self.leader_id = ""
         if self._disk_is_stalled(now_s):
             return
@@ -623,7 +642,7 @@ class Raft(Chassis):
             return
         if self.role is Role.CANDIDATE:
             self.set_role(Role.FOLLOWER)
-        if not self._may_stand:
+        if not self._may_campaign:
             self._announce_new_disk()
             for voter in self._other_voters():
                 self._send(voter, PreVote(0, 0, 0))
@@ -633,11 +652,11 @@ class Raft(Chassis):
         for voter in self._other_voters():
             self._send(voter, PreVote(self.term + 1, last.index, last.term, self._address, not self.log.founded))
         if self._campaign.granted(Phase.PRE_VOTE, self.term + 1, self.node_id, self.log.configurations.voters):
-            self._stand(transfer=False)
+            self._become_candidate(transfer=False)
 
-    def _stand(self, *, transfer: bool) -> None:
+    def _become_candidate(self, *, transfer: bool) -> None:
         """Become a candidate in a new term. This node's own vote counts only once it is durable."""
-        self._put_off_election(self._clock())
+        self._reset_election_timer(self._clock())
         self.leader_id = ""
         founding = not (self.log.founded or transfer)
         self.log.vouch()
@@ -657,7 +676,7 @@ class Raft(Chassis):
             self._campaign.end()
 
     @property
-    def _may_stand(self) -> bool:
+    def _may_campaign(self) -> bool:
         log = self.log
         return may_stand(vouched=log.vouched, founded=log.founded, last_index=log.last_index)
 
@@ -691,12 +710,14 @@ class Raft(Chassis):
     def _other_voters(self) -> list[str]:
         return [voter for voter in self.log.configurations.voters if voter != self.node_id]
 
-    def _has_log_of(self, message: PreVote | Vote) -> bool:
+    def _is_up_to_date(self, message: PreVote | Vote) -> bool:
         last = self.log.last
         return log_is_up_to_date(
-            candidate_term=message.last_term, candidate_index=message.last_index,
-            last_term=last.term, last_index=last.index,
-        )  # fmt: skip
+            candidate_term=message.last_term,
+            candidate_index=message.last_index,
+            last_term=last.term,
+            last_index=last.index,
+        )
 
     # Elections: message handlers
 
@@ -706,7 +727,7 @@ class Raft(Chassis):
         granted = grants_pre_vote(
             asked_term=message.term,
             own_term=self.term,
-            up_to_date=self._has_log_of(message) and self._may_vote(message),
+            up_to_date=self._is_up_to_date(message) and self._may_vote(message),
             votes_held=self._holds_votes(self._clock()),
         )
         granted = granted and not self._awaits_leader(self._clock())
@@ -718,48 +739,48 @@ class Raft(Chassis):
             self.log.note_founded()
         if not message.granted:
             if message.term > self.term:
-                self._follow(message.term, "")
+                self._become_follower(message.term, "")
             self._contacts.meet(dict(message.contacts))
             return
         self._drop_late_campaign()
         voters = self.log.configurations.voters
         if (
             message.asked_term == self.term + 1
-            and self._may_stand
+            and self._may_campaign
             and self._campaign.granted(Phase.PRE_VOTE, message.asked_term, node_id, voters)
         ):
-            self._stand(transfer=False)
+            self._become_candidate(transfer=False)
 
     def _on_vote(self, node_id: str, message: Vote) -> None:
         if not message.transfer and self._holds_votes(self._clock()):
             return
         self._contacts.call_back(node_id, message.address)
         if message.term > self.term:
-            self._follow(message.term, "")
+            self._become_follower(message.term, "")
         granted = self.role is Role.FOLLOWER and grants_vote(
             asked_term=message.term,
             own_term=self.term,
             voted_for=self.voted_for,
             candidate=node_id,
-            up_to_date=self._has_log_of(message) and self._may_vote(message),
+            up_to_date=self._is_up_to_date(message) and self._may_vote(message),
         )
         if granted:
             self.log.vouch()
             self.set_term(self.term, node_id)
             self._campaign.end()
-            self._put_off_election(self._clock())
+            self._reset_election_timer(self._clock())
         self._post(node_id, VoteReply(self.term, granted))
 
     def _on_vote_reply(self, node_id: str, message: VoteReply) -> None:
         if message.term > self.term:
-            self._follow(message.term, "")
+            self._become_follower(message.term, "")
             return
         self._drop_late_campaign()
         voters = self.log.configurations.voters
         if message.granted and self._campaign.granted(Phase.VOTE, message.term, node_id, voters):
             assert self.role is Role.CANDIDATE, "only a candidate collects votes"
             assert message.term == self.term, "a candidate collects votes of its own term"
-            self._lead()
+            self._become_leader()
 
     def _on_timeout_now(self, node_id: str, message: TimeoutNow) -> None:
         if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.vouched:
@@ -769,7 +790,7 @@ class Raft(Chassis):
                 _log.warning("leadership_not_taken_over", from_node=node_id, term=self.term)
                 return
             _log.info("leadership_taken_over", from_node=node_id, term=self.term + 1)
-            self._stand(transfer=True)
+            self._become_candidate(transfer=True)
 
     # Follower: log replication
 
@@ -782,14 +803,14 @@ class Raft(Chassis):
                 f"two nodes lead in term {term}: this node and another; data directories were copied or restored"
             )
         if term > self.term or self.role is not Role.FOLLOWER or self.leader_id != node_id:
-            self._follow(term, node_id)
+            self._become_follower(term, node_id)
         now_s = self._clock()
         if now_s - self.leader_contact_s > self._timing.quorum_timeout_s:
             self._contact.silence_ended(now_s)
-            self._attend()
+            self._request_maintenance()
         self._note_leader(now_s)
         self._campaign.end()
-        self._put_off_election(now_s)
+        self._reset_election_timer(now_s)
         return True
 
     def _on_append(self, node_id: str, message: Append) -> None:
@@ -802,36 +823,36 @@ class Raft(Chassis):
         self._contacts.forget_callers()
         if message.commit > 1:
             self.log.note_founded()
-        if message.owed and not self._holds(message.owed):
-            self._owe(message.owed)
+        if message.owed and not self._matches_leader_to(message.owed):
+            self._record_lost_entries(message.owed)
         if not self.log.vouched and self.voted_for is None:
             self.set_term(self.term, node_id)  # a previous disk may have voted in this term
         self._reporting.received(message.sample, message.agreed)
         own = self.machine.digest_at(message.sample.index)
         if message.sample.index and own is not None and own != message.sample.digest:
-            self._doubt(message.sample.index, node_id)
+            self._report_mismatch(message.sample.index, node_id)
         verdict = accept(self.log, self.commit, message)
         if not verdict.accepted:
-            reply = self._judged(message, accepted=False, index=verdict.index)
+            reply = self._append_reply(message, accepted=False, index=verdict.index)
             self._reply(node_id, reply, settled=True)
             return
-        if not self.log.vouched and self._holds(self.log.owed(self.term)):
+        if not self.log.vouched and self._matches_leader_to(self.log.owed(self.term)):
             self.log.vouch()
             _log.info("new_disk_brought_up_to_date", member=self.node_id, last_index=self.log.last_index)
         if not message.contacts and verdict.index >= message.commit and node_id in self.log.configurations.peers:
             self._contacts.forget_sent()
         self.commit = max(self.commit, min(message.commit, verdict.index))
-        self._trimmer.held_by_all(message.trim)
+        self._compactor.held_by_all(message.trim)
         # A heartbeat response reports only what is already durable, so reads and contact do not wait for the disk.
         index = verdict.index if message.entries else min(verdict.index, self.log.synced)
-        reply = self._judged(message, accepted=True, index=index)
+        reply = self._append_reply(message, accepted=True, index=index)
         self._reply(node_id, reply, settled=index <= self.log.synced)
 
-    def _holds(self, index: int) -> bool:
+    def _matches_leader_to(self, index: int) -> bool:
         """Return whether the log matches the current leader's up to `index` and includes an entry of its term."""
         return self.log.last.term == self.term and self.log.last_index >= index
 
-    def _owe(self, index: int) -> None:
+    def _record_lost_entries(self, index: int) -> None:
         if self.log.vouched:
             _log.error(
                 "disk_forgot_acknowledged_entries",
@@ -843,12 +864,20 @@ class Raft(Chassis):
             )
         self.log.owe(self.term, index)
 
-    def _judged(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
+    def _append_reply(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
         rejected = 0 if accepted else message.prev_index
         return AppendReply(
-            self.term, accepted, index, rejected, message.stamp, self.eligible, self._state_report(),
-            int(self._timing.election_min_s * 1000), self.log.owed(self.term), self.low_on_room,
-        )  # fmt: skip
+            self.term,
+            accepted,
+            index,
+            rejected,
+            message.stamp,
+            self.eligible,
+            self._state_report(),
+            int(self._timing.election_min_s * 1000),
+            self.log.owed(self.term),
+            self.low_on_room,
+        )
 
     def _reply(self, node_id: str, reply: AppendReply, *, settled: bool) -> None:
         """Send the reply immediately if everything it acknowledges is durable, otherwise after the next sync."""
@@ -879,10 +908,10 @@ class Raft(Chassis):
         if own.index:
             self._reporting.compare(own)
 
-    def _doubt(self, index: int, other: str) -> None:
+    def _report_mismatch(self, index: int, other: str) -> None:
         """Log a state mismatch with another node that no majority has resolved, and schedule a scrub."""
-        if other not in self._doubted:
-            self._doubted.add(other)
+        if other not in self._mismatched_peers:
+            self._mismatched_peers.add(other)
             _log.error(
                 "state_differs",
                 index=index,
@@ -928,14 +957,14 @@ class Raft(Chassis):
             return
         if self._jobs:
             return
-        self._follow(self.term, self.leader_id)
+        self._become_follower(self.term, self.leader_id)
         self._campaign.end()
         self.scrub.abandon()
         self.commit = self.applied = at.index
         changed = install(ready, journal=self.log, machine=self.machine, home=self._home)
         self._receiver.installed()
         _log.info("snapshot_installed", index=at.index, term=at.term)
-        self._state_exchanged(at.index, changed)
+        self._state_replaced(at.index, changed)
 
     # Leader: quorum check and readiness
 
@@ -953,10 +982,10 @@ class Raft(Chassis):
             return
         if not leadership.in_contact(now_s):
             _log.warning("quorum_lost", term=self.term)
-            self._follow(self.term, "")
+            self._become_follower(self.term, "")
         elif self._disk_is_stalled(now_s):
             _log.error("disk_stalled_leader_steps_down", term=self.term)
-            self._follow(self.term, "")
+            self._become_follower(self.term, "")
             for voter in self._other_voters():  # this node will not campaign, so tell the others not to wait for it
                 self._send(voter, PreVote(0, 0, 0))
 
@@ -985,9 +1014,9 @@ class Raft(Chassis):
         if leadership is None:
             raise not_leader(self.leader_id)
         now_s = self._clock()
-        self.piloting.look(leadership, now_s)
+        self.autopilot.look(leadership, now_s)
         self._changes.begin(leadership, change, on_done, now_s=now_s, force=force)
-        self._attend()
+        self._request_maintenance()
 
     def restore(self, restoration: Restoration, on_done: OnChangeDone) -> None:
         """Append a RESTORE entry. Raises NotLeader or Conflict.
@@ -1005,13 +1034,13 @@ class Raft(Chassis):
             raise Conflict("another restore replaced this one while it was being prepared; try again")
         index = self._append_own(leadership, Kind.RESTORE, restore.encode(restoration)).index
         self.restores.appended(index, on_done)
-        self._attend()
+        self._request_maintenance()
 
     def transfer(self, target: str) -> None:
         """Start a leadership transfer to one of `Leadership.successors`."""
         assert self.leadership is not None, "only a leader hands leadership over"
         self.leadership.begin_transfer(target, self._clock())
-        self._attend()
+        self._request_maintenance()
 
     # Leader: start and end of a term
 
@@ -1019,10 +1048,18 @@ class Raft(Chassis):
         leadership.follow_members(self._contacts.members(), self._connected, self._votes_sent_s)
         self._receiver.drop()
         self._sender = SnapshotSender(
-            term=self.term, home=self._home, machine=self.machine, journal=self.log, timing=self._timing,
-            limits=self._limits, rng=self._rng, run_job=self._run_job, send=self._send, wake=self._wake,
+            term=self.term,
+            home=self._home,
+            machine=self.machine,
+            journal=self.log,
+            timing=self._timing,
+            limits=self._limits,
+            rng=self._rng,
+            run_job=self._run_job,
+            send=self._send,
+            wake=self._wake,
             on_failure=self._sync_failed,
-        )  # fmt: skip
+        )
         self._contacts.forget_sent()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
@@ -1045,15 +1082,15 @@ class Raft(Chassis):
 
     # Leader: the tick
 
-    def _drive_leadership(self, leadership: Leadership, now_s: float, committed: int, *, cares: bool) -> None:
+    def _drive_leadership(self, leadership: Leadership, now_s: float, committed: int, *, maintenance: bool) -> None:
         removed = self._removed()
         if self.proposals.queued and not removed:
             self._append_proposals(leadership)
-        if cares:
-            self.piloting.step(leadership, now_s)
+        if maintenance:
+            self.autopilot.step(leadership, now_s)
             self._hand_over_if_ineligible(leadership, now_s)
         leadership.drive_transfer(now_s)
-        if self._sender is not None and (cares or self._sender.active):
+        if self._sender is not None and (maintenance or self._sender.active):
             self._sender.step(leadership.progress, now_s)
             leadership.held_from = self._sender.holds_from
         if self._appended or leadership.broadcast_due(now_s):
@@ -1063,16 +1100,16 @@ class Raft(Chassis):
             leadership.committed(now_s)
         leadership.send_commit_if_due(now_s)
         leadership.confirm_reads()
-        if cares:
+        if maintenance:
             if leadership.compare_due(now_s):
-                with self._condemned_if_wrong:
+                with self._condemn_on_corruption:
                     leadership.comparison.take(self._mark(self.applied), self.log.configurations.voters)
-            self._trimmer.held_by_all(leadership.trim_index())
+            self._compactor.held_by_all(leadership.trim_index())
         # Apply the removal before stepping down, so that the caller gets a response. A stalled disk ends this wait.
         if removed and self.applied >= self.log.configurations.index:
             _log.info("leader_left_the_cluster", term=self.term)
             leadership.broadcast(now_s)
-            self._follow(self.term, "")
+            self._become_follower(self.term, "")
 
     def _removed(self) -> bool:
         """Return whether a committed configuration excludes this node from the voters."""
@@ -1125,20 +1162,20 @@ class Raft(Chassis):
 
     def _on_append_reply(self, node_id: str, message: AppendReply) -> None:
         if message.term > self.term:
-            self._follow(message.term, "")
+            self._become_follower(message.term, "")
         elif self.leadership is not None and message.term == self.term:
             self.leadership.replied(node_id, message)
             if not message.state.index:
                 return
             comparison = self.leadership.comparison
-            with self._condemned_if_wrong:
+            with self._condemn_on_corruption:
                 differs = comparison.reported(node_id, message.state, self.log.configurations.voters)
             if differs:
-                self._doubt(message.state.index, node_id)
+                self._report_mismatch(message.state.index, node_id)
 
     def _on_snapshot_progress(self, node_id: str, message: SnapshotProgress) -> None:
         if message.term > self.term:
-            self._follow(message.term, "")
+            self._become_follower(message.term, "")
         elif self._sender is not None and message.term == self.term:
             self._sender.progressed(node_id, message, self._clock())
 
@@ -1206,18 +1243,18 @@ class Raft(Chassis):
         self.applied = entry.index
         _log.warning("state_restored", index=entry.index, keys_replaced=restoration.replace_keys)
         self._run_job(self._home.tidy, self._tidied)
-        self._state_exchanged(entry.index, changed)
+        self._state_replaced(entry.index, changed)
         self.restores.done(entry.index)
         if self.leadership is not None:
             self.leadership.send_commit()
-            self._follow(self.term, "")
+            self._become_follower(self.term, "")
         self._wake()
 
     def _tidied(self, error: BaseException | None) -> None:
         if error is not None:
             self._sync_failed(error)
 
-    def _state_exchanged(self, index: int, changed: Sequence[bytes]) -> None:
+    def _state_replaced(self, index: int, changed: Sequence[bytes]) -> None:
         """Notify the holders of keys and cached data before the new state can be read."""
         before, self._keys_replaced_at = self._keys_replaced_at, self.machine.keys_replaced_at
         self.restores.passed()

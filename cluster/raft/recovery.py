@@ -212,14 +212,14 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
     different clusters, their logs contradict each other, they still form a quorum, or the restore to abandon does not
     exist or was applied by a survivor.
     """
-    _check_together(survivors)
+    _check_same_cluster(survivors)
     best = max(survivors, key=lambda survivor: (*survivor.rank, survivor.committed, survivor.node_id))
     _check_lineage(best, survivors)
     _check_histories(best, survivors)
-    standings = [_standing(survivor, best) for survivor in survivors]
+    standings = [_compare_with_best(survivor, best) for survivor in survivors]
     voters = [member.node_id for member in best.members if member.voter]
     able = [s.node_id for s in survivors if s.node_id in voters and (s.vouched or not best.founded)]
-    hopeless = _hopeless_restore(best, survivors)
+    hopeless = _unavailable_restore(best, survivors)
     if is_majority(len(able), len(voters)) and not hopeless:
         raise FailedPrecondition(
             f"nothing is lost: {_names(able)} are a majority of the {len(voters)} voters ({_names(voters)})."
@@ -229,7 +229,7 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
             else f"nothing is lost: {able[0]} is the only voter. Start it; it becomes the leader automatically"
         )
     if give_up_restore:
-        _check_given_up(hopeless, best, survivors)
+        _check_can_abandon(hopeless, best, survivors)
     present = {survivor.node_id for survivor in survivors}
     return Plan(
         best=best,
@@ -243,7 +243,7 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
     )
 
 
-def _hopeless_restore(best: Survivor, survivors: Sequence[Survivor]) -> int:
+def _unavailable_restore(best: Survivor, survivors: Sequence[Survivor]) -> int:
     """Return the index of the first restore in the best log whose snapshot file no survivor has, or 0. Even a majority
     cannot apply that entry.
     """
@@ -251,7 +251,7 @@ def _hopeless_restore(best: Survivor, survivors: Sequence[Survivor]) -> int:
     return next((index for index, sha256 in best.restores if sha256 not in files), 0)
 
 
-def _check_given_up(restore: int, best: Survivor, survivors: Sequence[Survivor]) -> None:
+def _check_can_abandon(restore: int, best: Survivor, survivors: Sequence[Survivor]) -> None:
     if not restore:
         raise FailedPrecondition("no restore is waiting for a missing snapshot file, so there is none to give up")
     beyond = [survivor.node_id for survivor in survivors if survivor.committed >= restore]
@@ -271,7 +271,7 @@ def _names(names: Iterable[str]) -> str:
     return ", ".join(sorted(names))
 
 
-def _check_together(survivors: Sequence[Survivor]) -> None:
+def _check_same_cluster(survivors: Sequence[Survivor]) -> None:
     if not survivors:
         raise InvalidArgument("specify the data directories or the reports of all survivors", field="data-dir")
     ids = [survivor.node_id for survivor in survivors]
@@ -351,7 +351,7 @@ def _fork(one: Survivor, other: Survivor) -> int | None:
     return next((at for at in starts if at <= end and one.term_at(at) != other.term_at(at)), None)
 
 
-def _standing(survivor: Survivor, best: Survivor) -> Standing:
+def _compare_with_best(survivor: Survivor, best: Survivor) -> Standing:
     named = next((member for member in best.members if member.node_id == survivor.node_id), None)
     role = "none" if named is None else "voter" if named.voter else "learner"
     fork = _fork(survivor, best)

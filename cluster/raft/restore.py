@@ -193,9 +193,13 @@ def _complete(content: Reception, machine: StateMachine, entry: Entry, restorati
         clear = store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END)
         total.add_all((key[len(DATA) :], stored) for key, stored in clear)
         take_over(
-            store, machine, entry, keys_replaced=restoration.replace_keys, sha256=restoration.sha256,
+            store,
+            machine,
+            entry,
+            keys_replaced=restoration.replace_keys,
+            sha256=restoration.sha256,
             content=total.encoded(),
-        )  # fmt: skip
+        )
         store.sync()
     finally:
         store.close()

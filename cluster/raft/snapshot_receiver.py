@@ -33,7 +33,7 @@ until the whole state has been read.
 
 _END = object()
 
-_PUT_OFF = (NoSpace, StorageFailed)
+_RETRYABLE = (NoSpace, StorageFailed)
 
 _log = structlog.get_logger(__name__)
 
@@ -129,8 +129,8 @@ class SnapshotReceiver:
         self._run_job(lambda: write(chunk.data), lambda error: self._written(current, chunk, error))
 
     def _written(self, current: Receiving, chunk: SnapshotChunk, error: BaseException | None) -> None:
-        if isinstance(error, _PUT_OFF):
-            self._put_off(current, error)
+        if isinstance(error, _RETRYABLE):
+            self._postpone(current, error)
             return
         if error is not None:
             self._on_failure(error)
@@ -141,15 +141,15 @@ class SnapshotReceiver:
         self._report(current)
         if chunk.digest:
             current.verification = _verify(current, chunk.digest)
-            self._go_on_verifying(current, current.verification)
+            self._continue_verification(current, current.verification)
 
-    def _put_off(self, current: Receiving, error: HoldfastError) -> None:
+    def _postpone(self, current: Receiving, error: HoldfastError) -> None:
         """Drop a snapshot that the disk rejected. The state is unchanged, and the leader offers the snapshot again."""
         if current is self._current:
             _log.error("snapshot_put_off", sender=current.sender, message=error.message)
             self.drop()
 
-    def _go_on_verifying(self, current: Receiving, verification: Generator[None]) -> None:
+    def _continue_verification(self, current: Receiving, verification: Generator[None]) -> None:
         ended: list[bool] = []
 
         def look() -> None:
@@ -157,7 +157,7 @@ class SnapshotReceiver:
 
         def looked(error: BaseException | None) -> None:
             if error is None and not ended[0] and current is self._current:
-                self._go_on_verifying(current, verification)
+                self._continue_verification(current, verification)
             else:
                 self._finished(current, error)
 
@@ -170,8 +170,8 @@ class SnapshotReceiver:
             # The leader repeats the offer, and the reception starts over.
             _log.error("snapshot_was_damaged", sender=current.sender, message=error.message)
             self.drop()
-        elif isinstance(error, _PUT_OFF):
-            self._put_off(current, error)
+        elif isinstance(error, _RETRYABLE):
+            self._postpone(current, error)
         elif error is not None:
             self._on_failure(error)
         else:

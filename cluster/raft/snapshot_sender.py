@@ -27,7 +27,7 @@ from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.storage.home import StateCopy, StateHome, digest_of_names
 
-_HURRY = 0.5
+_UNTHROTTLED_LAG = 0.5
 """The fraction of the log lag limit above which a snapshot is sent without a rate limit."""
 
 _log = structlog.get_logger(__name__)
@@ -168,7 +168,7 @@ class SnapshotSender:
             )
             self._drop_snapshot()
         else:
-            self._go_on(self._snapshot, self._transfer, now_s)
+            self._advance(self._snapshot, self._transfer, now_s)
 
     def _next_turn(self, waiting: Sequence[str]) -> _Transfer:
         """Start a transfer to the least recently served member; among those never served, voters go first."""
@@ -183,10 +183,10 @@ class SnapshotSender:
         if now_s < transfer.judged_s:
             return False
         stuck = transfer.acknowledged < transfer.goal
-        self._judge_later(transfer, now_s)
+        self._set_next_goal(transfer, now_s)
         return stuck
 
-    def _judge_later(self, transfer: _Transfer, now_s: float) -> None:
+    def _set_next_goal(self, transfer: _Transfer, now_s: float) -> None:
         transfer.judged_s = now_s + self._timing.snapshot_turn_s
         size = self._snapshot.size if self._snapshot is not None else 0
         end = max(size, transfer.acknowledged + 1)
@@ -206,9 +206,9 @@ class SnapshotSender:
             copy, self._snapshot = self._snapshot.copy, None
             self._transfer = None  # its offsets refer to this snapshot
             self._have.clear()
-            self._run_job(copy.discard, self._done_with)
+            self._run_job(copy.discard, self._discarded)
 
-    def _done_with(self, error: BaseException | None) -> None:
+    def _discarded(self, error: BaseException | None) -> None:
         if error is not None:
             self._on_failure(error)
 
@@ -221,18 +221,23 @@ class SnapshotSender:
 
     # One transfer
 
-    def _go_on(self, snapshot: Snapshot, transfer: _Transfer, now_s: float) -> None:
+    def _advance(self, snapshot: Snapshot, transfer: _Transfer, now_s: float) -> None:
         if now_s >= transfer.retry_due_s:
             transfer.retry_due_s = now_s + self._timing.snapshot_retry_s
             transfer.begun = False
             self._attempts += 1
             if not transfer.attempt:
-                self._judge_later(transfer, now_s)
+                self._set_next_goal(transfer, now_s)
             transfer.attempt = self._attempts
             offer = SnapshotOffer(
-                self._term, snapshot.id, transfer.attempt, snapshot.at, snapshot.members, snapshot.copy.files,
+                self._term,
+                snapshot.id,
+                transfer.attempt,
+                snapshot.at,
+                snapshot.members,
+                snapshot.copy.files,
                 snapshot.state_digest,
-            )  # fmt: skip
+            )
             self._send(transfer.member, offer)
         in_flight = transfer.next - transfer.acknowledged
         if (
@@ -246,7 +251,7 @@ class SnapshotSender:
 
     def _may_send(self, snapshot: Snapshot, now_s: float) -> bool:
         """Apply the rate limit, a token bucket of two chunks, unless the log is about to outrun the snapshot."""
-        if lag(self._journal, self._limits, snapshot.at.index) > _HURRY:
+        if lag(self._journal, self._limits, snapshot.at.index) > _UNTHROTTLED_LAG:
             return True
         chunk = self._limits.snapshot_chunk_bytes
         filled = self._budget_bytes + max(0.0, now_s - self._budget_at_s) * self._timing.snapshot_bytes_per_s

@@ -98,7 +98,7 @@ class GenerateRoot:
         self._token_chars = token_chars
         self._runtime = runtime
         self._shares = ShareCollector(runtime.random_bytes)
-        self._one_by_one = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._store = CeremonyStore(path, RootRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
     def forget(self) -> None:
@@ -123,7 +123,7 @@ class GenerateRoot:
                 field="otp",
             )
         generated_otp = "" if otp or recipients is not None else make_otp(self._runtime.random_bytes, self._token_chars)
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
             if view.record is not None:
                 raise under_way(self._what, view.record.nonce)
@@ -140,9 +140,9 @@ class GenerateRoot:
         Raises InvalidArgument (wrong nonce), ShareRejected, FailedPrecondition, or OutcomeUnknown if a token may have
         been created but not delivered.
         """
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
-            record = self._under_way(view)
+            record = self._active_record(view)
             check_nonce(nonce, record.nonce)
             share_key = self._shares.give(record.nonce, view.config, text)
             if share_key is None:
@@ -152,9 +152,9 @@ class GenerateRoot:
 
     async def cancel(self) -> RootStatus:
         """Cancel the ceremony. Raise FailedPrecondition if none is in progress."""
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
-            self._under_way(view)
+            self._active_record(view)
             self._store.delete(view)
             await self._commit(view)
             self.forget()
@@ -175,7 +175,7 @@ class GenerateRoot:
                 break
         raise Conflict("the token generation was changed concurrently: no token was created")
 
-    def _under_way(self, view: CeremonyView[RootRecord]) -> RootRecord:
+    def _active_record(self, view: CeremonyView[RootRecord]) -> RootRecord:
         if view.record is None:
             raise none_under_way(self._what, self._begin)
         return view.record

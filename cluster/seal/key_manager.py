@@ -1,4 +1,4 @@
-"""What the leader does about keys without being asked: count, rotate in time, re-encrypt, retire. The driver."""
+"""The leader's background key maintenance: usage counting, automatic rotation, re-encryption and retirement."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from holdfast.storage.keyring import TERMS_MAX
 from holdfast.storage.transaction import Transaction
 
 IDLE_S = 2.0
-"""How long to wait when there is nothing to do."""
+"""The pause when there is no work."""
 
 BUSY_S = 0.01
-"""How long to wait at least between two steps of a re-encryption, so that it never takes a node for itself."""
+"""The minimum pause between re-encryption steps, so that re-encryption cannot monopolize a node."""
 
 
 class Seen(msgspec.Struct, frozen=True, kw_only=True):
-    """What the keeper saw at its latest step. encryptions: reserved under the term, by all nodes."""
+    """The key status at the latest step. `encryptions` is the number that all nodes reserved under the term."""
 
     term: int
     terms: int
@@ -38,8 +38,11 @@ class Seen(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeyManager:
-    """One node's keeper; it acts while the node leads and is unsealed. on_rotation: called after a rotation that was
-    due: the new term, and why ("age", "count", "restore" or "promotion")."""
+    """Maintains the keys while this node is the leader and unsealed.
+
+    on_rotation: called after an automatic rotation with the new term and the reason ("age", "count", "restore" or
+        "promotion").
+    """
 
     def __init__(
         self,
@@ -59,10 +62,10 @@ class KeyManager:
         self._reencryption = Reencryption(consensus, seal, runtime=runtime)
         self.retirement = Retirement(consensus, seal)
         self.seen: Seen | None = None
-        """For metrics; None while this node has nothing to keep."""
+        """For metrics; None while this node is not maintaining the keys."""
 
     async def step(self) -> float:
-        """Do what is due: a step of a LeaderLoop."""
+        """Run one LeaderLoop step, and return the seconds until the next."""
         if self._seal.sealed or not self._consensus.reign():
             self.seen = None
             self.retirement.reset()
@@ -82,7 +85,7 @@ class KeyManager:
         else:
             reserved = await self._count.step()
             why = self._due(policy, reserved)
-        # A full keyring takes no new term until re-encryption has let old ones go, so that comes first then.
+        # A full keyring accepts no new term, so re-encryption must first free old terms.
         if why and rotation.key_term(self._seal).terms < TERMS_MAX:
             return await self._rotate(why)
         # First, because it discards the progress of a re-encryption from before the cluster was a secondary.
@@ -110,7 +113,7 @@ class KeyManager:
         return await key_policy.load(transaction)
 
     async def _secondary_policy(self) -> KeyPolicy:
-        """The policy, or the default if an earlier release has lost its key; the sweep then reports the record."""
+        """Return the policy, or the default if an earlier release lost its key; the sweep then reports the record."""
         try:
             return await key_policy.load(Transaction(self._consensus, self._seal.barrier))
         except Corruption:
@@ -125,16 +128,16 @@ class KeyManager:
 
     async def _look(self, reserved: int) -> None:
         term = rotation.key_term(self._seal)
-        at = await reencryption.load(Transaction(self._consensus, self._seal.barrier))
-        self.seen = Seen(term=term.term, terms=term.terms, encryptions=reserved, reencryption=at)
+        progress = await reencryption.load(Transaction(self._consensus, self._seal.barrier))
+        self.seen = Seen(term=term.term, terms=term.terms, encryptions=reserved, reencryption=progress)
 
     def _due(self, policy: KeyPolicy, reserved: int) -> str:
-        """Why a rotation is due; empty when none is."""
-        shown = rotation.key_term(self._seal)
+        """Return the reason why a rotation is due, or an empty string."""
+        term = rotation.key_term(self._seal)
         if reserved + self._block > policy.max_encryptions:
             return "count"
-        age_ms = self._runtime.now_ms() - shown.installed_ms
-        return "age" if policy.interval_s and shown.installed_ms and age_ms > policy.interval_s * 1000 else ""
+        age_ms = self._runtime.now_ms() - term.installed_ms
+        return "age" if policy.interval_s and term.installed_ms and age_ms > policy.interval_s * 1000 else ""
 
 
 def _pause_s(rewritten: int | None, policy: KeyPolicy) -> float:

@@ -1,4 +1,4 @@
-"""When the keyring rotates by itself, and what becomes of data under old terms. One record behind the barrier."""
+"""The policy for automatic key rotation and re-encryption, stored in one encrypted record."""
 
 from __future__ import annotations
 
@@ -24,11 +24,13 @@ KEEP_TERMS_MAX = 900
 
 
 class KeyPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """interval_s: a term older than this is replaced; 0: never for its age.
-    max_encryptions: it is replaced before it has encrypted so many values, cluster-wide.
-    reencrypt: whether data under old terms is encrypted anew after each rotation.
-    rate: how many records a second at most.
-    keep_terms: how many of the newest terms are kept when nothing is encrypted under them any more.
+    """The key rotation policy.
+
+    interval_s: the maximum age of the active key term; 0 disables rotation by age.
+    max_encryptions: the key is rotated before it has encrypted this many values, cluster-wide.
+    reencrypt: whether data under old terms is re-encrypted after each rotation.
+    rate: the maximum number of records re-encrypted per second.
+    keep_terms: how many of the newest terms are retained even if no record uses them.
     """
 
     interval_s: int = 0
@@ -39,7 +41,7 @@ class KeyPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 async def load(transaction: Transaction) -> KeyPolicy:
-    """The policy in force. Raises Corruption."""
+    """Return the current policy. Raises Corruption."""
     stored = await transaction.get(SHARED_PATH) or await transaction.get(PATH)
     if stored is None:
         return KeyPolicy()
@@ -47,9 +49,9 @@ async def load(transaction: Transaction) -> KeyPolicy:
 
 
 async def store(transaction: Transaction, policy: KeyPolicy) -> None:
-    """Have the transaction store a policy. Raises InvalidArgument when a number is out of range."""
+    """Store a policy in the transaction. Raise InvalidArgument if a value is out of range."""
     if policy.interval_s and not INTERVAL_S_MIN <= policy.interval_s < 2**40:
-        raise InvalidArgument("the interval is at least one hour, or 0 for no rotation by age", field="interval")
+        raise InvalidArgument("interval must be at least one hour, or 0 to disable rotation by age", field="interval")
     _check(policy.max_encryptions, ENCRYPTIONS_MIN, envelope.ENCRYPTIONS_PER_TERM_MAX, "max_encryptions")
     _check(policy.rate, 1, RATE_MAX, "rate")
     _check(policy.keep_terms, 1, KEEP_TERMS_MAX, "keep_terms")
@@ -66,4 +68,4 @@ async def migrate(transaction: Transaction) -> None:
 
 def _check(number: int, least: int, most: int, field: str) -> None:
     if not least <= number <= most:
-        raise InvalidArgument(f"{field} is {least} to {most}, not {number}", field=field)
+        raise InvalidArgument(f"{field} must be {least} to {most}, not {number}", field=field)

@@ -44,7 +44,7 @@ CONTACT_S = 1.0
 """The maximum age of quorum contact for a node to count as in contact."""
 
 LOOK_S = 0.2
-_CONTACT_LOOKS = 15
+_CONTACT_CHECKS = 15
 """How many times a node checks for contact before it rejects an offer: 3 s of the 10 s that the sender waits."""
 
 ASK_TIMEOUT_S = 10.0
@@ -95,7 +95,7 @@ class KeyReceiver:
         """Start automatic unsealing, if it is configured. Call once, after the seal is loaded."""
         assert not len(self._tasks), "started twice"
         if self._ask or self._first is not None:
-            self._tasks.spawn(self._keep_asking(), name="seal ask")
+            self._tasks.spawn(self._run(), name="seal ask")
 
     async def stop(self) -> None:
         """Stop automatic unsealing. Idempotent, and safe without `start`."""
@@ -104,18 +104,18 @@ class KeyReceiver:
 
     # Requesting the key
 
-    async def _keep_asking(self) -> None:
+    async def _run(self) -> None:
         pause_s = PAUSE_S_MIN
         while True:
-            if not self._wants():
+            if not self._should_unseal():
                 pause_s = PAUSE_S_MIN
                 await asyncio.sleep(LOOK_S)
                 continue
             try:
                 if self._first is not None:
-                    await self._first(self._wants)
+                    await self._first(self._should_unseal)
                 if self._ask:
-                    await self._ask_everyone()
+                    await self._request_from_members()
             except Fatal as error:
                 self._runtime.on_fatal(error)
                 return
@@ -123,12 +123,12 @@ class KeyReceiver:
                 pass  # consensus is stopping, and so is this node
             except Exception:  # noqa: BLE001 - whatever it is, the node asks again
                 _log.exception("root_key_not_asked_for")
-            if self._wants():
+            if self._should_unseal():
                 jitter = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
                 await asyncio.sleep(pause_s * (0.75 + jitter / 4))
                 pause_s = min(2 * pause_s, PAUSE_S_MAX)
 
-    def _wants(self) -> bool:
+    def _should_unseal(self) -> bool:
         seal = self._seal
         return seal.initialized and seal.sealed and (self._lost_quorum() or not seal.was_unsealed) and self._in_contact
 
@@ -143,9 +143,9 @@ class KeyReceiver:
         names = [peer.member.node_id for peer in status.peers if peer.member.node_id != self._node_id]
         return sorted(names, key=lambda name: name != status.leader_id)
 
-    async def _ask_everyone(self) -> None:
+    async def _request_from_members(self) -> None:
         for giver in self._others():
-            if not self._wants():
+            if not self._should_unseal():
                 return
             pending = self._new_request()
             request = msgspec.msgpack.encode(pending.request)
@@ -154,7 +154,7 @@ class KeyReceiver:
             except HoldfastError as error:  # a peer's Fatal must not stop this node
                 _log.info("root_key_not_received", giver=giver, reason=error.reason)
                 continue
-            if not self._wants():
+            if not self._should_unseal():
                 return
             try:
                 await self._unseal(pending, wrapped, giver)
@@ -212,7 +212,7 @@ class KeyReceiver:
 
     async def _await_contact(self) -> None:
         """Wait for any election to finish: unsealing nodes can trigger a leadership transfer."""
-        for _ in range(_CONTACT_LOOKS):
+        for _ in range(_CONTACT_CHECKS):
             if self._in_contact:
                 return
             await asyncio.sleep(LOOK_S)

@@ -102,14 +102,14 @@ class KeySender:
         self._check = check
         self._trusts = trusts
         self._on_handover = on_handover
-        self._asks: deque[tuple[float, str]] = deque()
-        calls.serve(ASK_CALL, self._asked)
+        self._requests: deque[tuple[float, str]] = deque()
+        calls.serve(ASK_CALL, self._on_request)
 
-    async def _asked(self, caller: str, payload: bytes) -> bytes:
+    async def _on_request(self, caller: str, payload: bytes) -> bytes:
         """Handle a member's request for the root key."""
-        return await self._accounted("asked", caller, self._give_to_asker(caller, payload))
+        return await self._reported("asked", caller, self._serve_request(caller, payload))
 
-    async def _give_to_asker(self, caller: str, payload: bytes) -> bytes:
+    async def _serve_request(self, caller: str, payload: bytes) -> bytes:
         if not self._share_with_peers:
             raise PermissionDenied(
                 f"node {self._node_id} is configured not to share the root key with peers (seal.share_with_peers)"
@@ -136,7 +136,7 @@ class KeySender:
             request = decode_message(offered, Offered, "the peer's response").request
             if request is None:
                 return Result(node_id, unsealed=True, already=True)
-            await self._accounted("ceremony", node_id, self._deliver(node_id, request))
+            await self._reported("ceremony", node_id, self._deliver(node_id, request))
         except HoldfastError as error:
             return Result(node_id, unsealed=False, reason=error.message)
         return Result(node_id, unsealed=True)
@@ -171,7 +171,7 @@ class KeySender:
             lambda root_key: wrap(root_key, request, giver=self._node_id, receiver=receiver)
         )
 
-    async def _accounted(self, why: str, receiver: str, work: Awaitable[bytes]) -> bytes:
+    async def _reported(self, why: str, receiver: str, work: Awaitable[bytes]) -> bytes:
         """Await a handover, and log and report its success or failure."""
         try:
             response = await work
@@ -186,9 +186,9 @@ class KeySender:
     def _admit(self, caller: str) -> None:
         """Raise Overloaded if the request exceeds the rate limit."""
         now_s = self._runtime.monotonic()
-        while self._asks and now_s - self._asks[0][0] > ASKS_WINDOW_S:
-            self._asks.popleft()
-        own = sum(name == caller for _, name in self._asks)
-        if own >= ASKS_MAX or len(self._asks) >= 4 * ASKS_MAX:
+        while self._requests and now_s - self._requests[0][0] > ASKS_WINDOW_S:
+            self._requests.popleft()
+        own = sum(name == caller for _, name in self._requests)
+        if own >= ASKS_MAX or len(self._requests) >= 4 * ASKS_MAX:
             raise Overloaded("this node received too many requests for the root key; try again later")
-        self._asks.append((now_s, caller))
+        self._requests.append((now_s, caller))

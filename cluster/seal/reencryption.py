@@ -111,11 +111,11 @@ class Reencryption:
             await self._commit(transaction, began, [])
             return 0
         if not at.finished_ms:
-            return await self._go_on(transaction, at)
+            return await self._advance(transaction, at)
         await self._drop_terms(at, policy)
         return None
 
-    async def _go_on(self, transaction: Transaction, at: Pass) -> int:
+    async def _advance(self, transaction: Transaction, at: Pass) -> int:
         """Skip up-to-date pages until one has old records, and rewrite those."""
         barrier = self._seal.barrier
         own = barrier.physical(PATH)
@@ -156,7 +156,7 @@ class Reencryption:
             transaction.put(PATH, encode_after_format(at))
             first = transaction.batch()
         batch = Batch(
-            puts=first.puts + tuple(Put(key, _anew(barrier, key, record)) for key, record in old),
+            puts=first.puts + tuple(Put(key, _reencrypt(barrier, key, record)) for key, record in old),
             preconditions=first.preconditions + tuple(Precondition(key, record.revision) for key, record in old),
         )
         return isinstance(await self._consensus.propose(batch, timeout_s=TIMEOUT_S), Applied)
@@ -193,5 +193,5 @@ def _is_under_a_term_before(target: int, key: bytes, record: Record) -> bool:
     return envelope.term_of(record.value) < target
 
 
-def _anew(barrier: Barrier, key: bytes, record: Record) -> bytes:
+def _reencrypt(barrier: Barrier, key: bytes, record: Record) -> bytes:
     return barrier.encrypt(key, barrier.decrypt(key, record.value))

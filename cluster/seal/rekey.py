@@ -131,7 +131,7 @@ class Rekey:
         self._runtime = runtime
         self._current = ShareCollector(runtime.random_bytes)
         self._new = ShareCollector(runtime.random_bytes)
-        self._one_by_one = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._store = CeremonyStore(PATH, RekeyRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
     def forget(self) -> None:
@@ -152,7 +152,7 @@ class Rekey:
         OutcomeUnknown, which the status resolves.
         """
         shares, threshold = split_counts(shares, threshold)
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
             if view.record is not None:
                 raise under_way(_WHAT, view.record.nonce)
@@ -180,9 +180,9 @@ class Rekey:
         Raises InvalidArgument (wrong nonce), ShareRejected or FailedPrecondition. NotLeader, NoLeader, Overloaded and
         Conflict mean that no new shares were created and all shares must be submitted again.
         """
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
-            record = _under_way(view)
+            record = _active_record(view)
             if record.pending:
                 raise FailedPrecondition(
                     "the new shares were already generated and await verification: submit them with `holdfast"
@@ -193,16 +193,16 @@ class Rekey:
             share_key = self._current.give(record.nonce, view.config, text)
             if share_key is None:
                 return self._status(view)
-            return await self._make(view, view.config.unwrap(share_key), answer_by)
+            return await self._generate_shares(view, view.config.unwrap(share_key), answer_by)
 
     async def verify(self, nonce: str, text: str) -> RekeyStatus:
         """Submit a new share for verification. The share that reaches the new threshold activates the new set.
 
         Raises the errors of `give`, or OutcomeUnknown; the set id in the status then shows which set is valid.
         """
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
-            record = _under_way(view)
+            record = _active_record(view)
             if not record.pending:
                 raise FailedPrecondition("there are no new shares to verify yet: submit the current shares first")
             check_nonce(nonce, record.verification_nonce)
@@ -215,16 +215,16 @@ class Rekey:
             share_key = self._new.give(record.verification_nonce, pending, text)
             if share_key is None:
                 return self._status(view)
-            return await self._put_in_force(view, pending, pending.unwrap(share_key))
+            return await self._activate(view, pending, pending.unwrap(share_key))
 
     async def cancel(self, nonce: str = "") -> RekeyStatus:
         """Cancel the rekey. The current shares stay valid, and any unverified new shares become void.
 
         A non-empty `nonce` must match. Raise FailedPrecondition if no rekey is in progress.
         """
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
-            record = _under_way(view)
+            record = _active_record(view)
             if nonce:
                 check_nonce(nonce, record.nonce)
             self._store.delete(view)
@@ -235,9 +235,9 @@ class Rekey:
 
     async def restart_verification(self) -> RekeyStatus:
         """Discard the submitted new shares and generate a new verification nonce. Raises FailedPrecondition."""
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
-            record = _under_way(view)
+            record = _active_record(view)
             if not record.pending:
                 raise FailedPrecondition("there are no new shares to verify yet: submit the current shares first")
             view.record = msgspec.structs.replace(record, verification_nonce=self._nonce())
@@ -251,19 +251,21 @@ class Rekey:
 
         Raise FailedPrecondition if the key differs from this node's root key.
         """
-        async with self._one_by_one:
+        async with self._lock:
             view = await self._store.open()
-            record = _under_way(view)
+            record = _active_record(view)
             check_nonce(nonce, record.nonce)
             if record.pending:
                 raise FailedPrecondition("new shares await verification: verify them, or cancel the rekey")
             if not self._holds(root_key):
                 raise FailedPrecondition("the recovered key is not this cluster's root key: no shares were generated")
-            return await self._make(view, root_key, answer_by)
+            return await self._generate_shares(view, root_key, answer_by)
 
-    async def _make(self, view: CeremonyView[RekeyRecord], root_key: bytes, answer_by: float | None) -> NewShares:
+    async def _generate_shares(
+        self, view: CeremonyView[RekeyRecord], root_key: bytes, answer_by: float | None
+    ) -> NewShares:
         """Generate new shares and commit them, as active or as pending verification."""
-        record = _under_way(view)
+        record = _active_record(view)
         config, share_set = make_share_set(
             root_key=self._runtime.random_bytes(KEY_BYTES) if record.rotate_root_key else root_key,
             shares=record.shares,
@@ -295,9 +297,9 @@ class Rekey:
             try:
                 done = await self._store.commit(view, seal=None if pending_nonce else config, wait_s=wait_s)
             except OutcomeUnknown:
-                return _handed_out(record, share_set, texts, "unknown", pending_nonce)
+                return _new_shares(record, share_set, texts, "unknown", pending_nonce)
             if done:
-                return _handed_out(record, share_set, texts, "pending" if pending_nonce else "yes", pending_nonce)
+                return _new_shares(record, share_set, texts, "pending" if pending_nonce else "yes", pending_nonce)
             # A concurrent change: a rotation, a re-encryption, or the end of this ceremony.
             seen = view.seal_revision
             view = await self._store.open()
@@ -305,8 +307,8 @@ class Rekey:
                 break
         raise Conflict("the rekey was changed concurrently: no shares were generated; check its status")
 
-    async def _put_in_force(self, view: CeremonyView[RekeyRecord], pending: SealConfig, root_key: bytes) -> RekeyStatus:
-        rotation = self._rotation() if _under_way(view).rotate_root_key else None
+    async def _activate(self, view: CeremonyView[RekeyRecord], pending: SealConfig, root_key: bytes) -> RekeyStatus:
+        rotation = self._rotation() if _active_record(view).rotate_root_key else None
         if rotation is None and not self._holds(root_key):
             raise Corruption("the new seal holds a different root key than this node: cancel the rekey")
         record, seen = view.record, view.seal_revision
@@ -361,13 +363,13 @@ class Rekey:
         return self._runtime.random_bytes(NONCE_BYTES).hex()
 
 
-def _under_way(view: CeremonyView[RekeyRecord]) -> RekeyRecord:
+def _active_record(view: CeremonyView[RekeyRecord]) -> RekeyRecord:
     if view.record is None:
         raise none_under_way(_WHAT, _BEGIN)
     return view.record
 
 
-def _handed_out(record: RekeyRecord, made: Shares, texts: tuple[str, ...], in_force: str, nonce: str) -> NewShares:
+def _new_shares(record: RekeyRecord, made: Shares, texts: tuple[str, ...], in_force: str, nonce: str) -> NewShares:
     return NewShares(
         texts=texts,
         set_id=made.set_id.hex(),

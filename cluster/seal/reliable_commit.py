@@ -42,7 +42,7 @@ async def commit(
     assert batch.request is not None, "a batch that may be proposed twice says so"
     loop = asyncio.get_running_loop()
     deadline = loop.time() + wait_s
-    news = _News(consensus, news_of)
+    news = _OutcomeWatcher(consensus, news_of)
     appended = False  # whether the batch may be in some log
     try:
         while (remaining_s := deadline - loop.time()) > 0:
@@ -83,7 +83,7 @@ def not_leading(status: ConsensusStatus) -> HoldfastError:
     return NoLeader("no leader is known: check that a majority of the nodes are running and can reach each other")
 
 
-class _News:
+class _OutcomeWatcher:
     """Watches for events that can settle an unknown outcome, and tracks the last term in which this node led."""
 
     def __init__(self, consensus: Consensus, key: bytes) -> None:

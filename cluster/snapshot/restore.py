@@ -64,7 +64,7 @@ class Restorer:
         self._seal = seal
         self._distribution = distribution
         self._node_id = node_id
-        self._one = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def restore(self, sha256: bytes, *, holder: str, force: bool) -> Restored:
         """Replace the cluster's state with the file that `holder` has.
@@ -72,9 +72,9 @@ class Restorer:
         Raises FailedPrecondition if the keys do not match, Unavailable if no majority can stage the content, NotLeader
         or Conflict; nothing was changed in these cases. May also raise OutcomeUnknown.
         """
-        if self._one.locked():
+        if self._lock.locked():
             raise Conflict("a restore is in progress: wait until it is done, and check its outcome")
-        async with self._one:
+        async with self._lock:
             await self._distribution.fetch(sha256, [holder])
             head = await self._distribution.work(lambda: read_head(self._distribution.spool.path(sha256)))
             replace_keys = await self._must_replace_keys(head, force=force)

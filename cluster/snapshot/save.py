@@ -93,7 +93,7 @@ class SnapshotMaker:
         worker = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
         try:
             copied = await self._source.copy_state()
-            job = _Making(copied, self, worker)
+            job = _SnapshotJob(copied, self, worker)
             try:
                 async for part in job.parts():
                     yield part
@@ -180,7 +180,7 @@ class Block:
         return len(self.data) + RECORD_COST_BYTES * sum(self.counts.values())
 
 
-class _Making:
+class _SnapshotJob:
     """A snapshot file in progress. Only the worker thread uses the copy's store."""
 
     def __init__(self, copied: CopiedState, maker: SnapshotMaker, worker: ThreadPoolExecutor) -> None:

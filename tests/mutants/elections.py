@@ -56,7 +56,7 @@ MUTANTS = (
         "a node that was cut off deposes a living leader when it comes back",
         raft("raft"),
         "        self._contacts.call_back(node_id, message.address)\n        granted = grants_pre_vote(",
-        "        if message.term > self.term:\n            self._follow(message.term, '')\n"
+        "        if message.term > self.term:\n            self._become_follower(message.term, '')\n"
         "        granted = grants_pre_vote(",
         (safety("a_pre_vote_changes_nothing_and_a_rejection_carries_the_term"), scene("thesis_9_6_pre_vote")),
     ),
@@ -126,7 +126,7 @@ MUTANTS = (
         "replaced_disk_is_vouched_for_too_early",
         "a replaced disk votes before it holds all that its member acknowledged",
         raft("raft"),
-        "if not self.log.vouched and self._holds(self.log.owed(self.term)):",
+        "if not self.log.vouched and self._matches_leader_to(self.log.owed(self.term)):",
         "if not self.log.vouched:",
         (unit("new_disk", "a_new_disk_votes_once_it_holds_an_entry_of_its_leaders_own_term"),),
     ),
@@ -134,7 +134,7 @@ MUTANTS = (
         "restored_disk_keeps_its_vote",
         "a disk that went back to an earlier state elects somebody who lacks what it had acknowledged",
         raft("raft"),
-        "            self._owe(message.owed)\n",
+        "            self._record_lost_entries(message.owed)\n",
         "            pass\n",
         (unit("new_disk", "a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknowledged"),),
     ),
@@ -142,8 +142,8 @@ MUTANTS = (
         "restored_disk_is_vouched_for_too_early",
         "a disk that went back votes when it has some entry of the leader's term, and not all that it had acknowledged",
         raft("raft"),
-        "self._holds(self.log.owed(self.term))",
-        "self._holds(0)",
+        "self._matches_leader_to(self.log.owed(self.term))",
+        "self._matches_leader_to(0)",
         (unit("new_disk", "a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknowledged"),),
     ),
     Mutant(
@@ -193,8 +193,8 @@ MUTANTS = (
         "pre_vote_outlives_the_silence",
         "a pre-vote that comes late deposes a leader that is heard again",
         raft("raft"),
-        "        self._campaign.end()\n        self._put_off_election(now_s)\n        return True",
-        "        self._put_off_election(now_s)\n        return True",
+        "        self._campaign.end()\n        self._reset_election_timer(now_s)\n        return True",
+        "        self._reset_election_timer(now_s)\n        return True",
         (safety("a_pre_vote_that_comes_after_a_leader_was_in_contact_does_not_depose_it"),),
     ),
     Mutant(

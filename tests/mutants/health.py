@@ -117,8 +117,8 @@ MUTANTS = (
         "condemned_until_the_power_goes",
         "the mark that a node's records are wrong is lost with the power, and it serves them again",
         raft("journal"),
-        '        self._store.write([(_WRONG, b"")])\n        self._store.sync()\n',
-        '        self._store.write([(_WRONG, b"")])\n',
+        '        self._store.write([(_CONDEMNED, b"")])\n        self._store.sync()\n',
+        '        self._store.write([(_CONDEMNED, b"")])\n',
         (unit("divergence", "a_node_whose_records_are_wrong_does_not_start_with_them_again"),),
     ),
     Mutant(

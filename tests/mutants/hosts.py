@@ -34,8 +34,8 @@ MUTANTS = (
         "snapshot_without_room_ends_the_node",
         "a voter whose disk has no room for a snapshot ends, and its vote is gone",
         raft("snapshot_receiver"),
-        "_PUT_OFF = (NoSpace, StorageFailed)",
-        "_PUT_OFF = (NoSpace,)",
+        "_RETRYABLE = (NoSpace, StorageFailed)",
+        "_RETRYABLE = (NoSpace,)",
         (unit("snapshots", "a_snapshot_that_the_disk_does_not_take_ends_nothing_and_is_taken_when_it_does"),),
     ),
     Mutant(

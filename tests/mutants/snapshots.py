@@ -113,7 +113,7 @@ MUTANTS = (
         "snapshot_holds_the_log_without_limit",
         "one member that is slow to take a snapshot has every node's memory fill with the log",
         raft("leader"),
-        "if self.held_from is not None and self._may_be_kept(self.held_from):",
+        "if self.held_from is not None and self._may_be_retained(self.held_from):",
         "if self.held_from is not None:",
         (unit("snapshots", "the_log_keeps_its_limits_while_a_member_is_sent_a_snapshot"),),
     ),

@@ -143,13 +143,13 @@ def test_nobody_is_elected_while_a_lease_holds_with_mixed_election_timeouts() ->
 
 
 def test_a_lease_as_long_as_the_configured_timeout_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    judged = Raft._judged
+    judged = Raft._append_reply
 
     def promise_the_timeout(machine: Raft, *arguments: Any, **options: Any) -> AppendReply:
         held_ms = int((machine._timing.election_min_s + machine._timing.silence_tolerance_s) * 1000)
         return msgspec.structs.replace(judged(machine, *arguments, **options), votes_held_ms=held_ms)
 
-    monkeypatch.setattr(Raft, "_judged", promise_the_timeout)
+    monkeypatch.setattr(Raft, "_append_reply", promise_the_timeout)
     with pytest.raises(Violation):  # noqa: PT012 - any seed may detect it
         for seed in range(0, LIVES, 2):  # without released nodes
             Life(seed, MIXED_TOLERANCES_S).play()

@@ -173,7 +173,7 @@ class Alone:
     def tick(self, *, times: int = 3) -> None:
         """As many ticks as what has happened needs, as when some time has passed between them."""
         for _ in range(times):
-            self.machine._attend()
+            self.machine._request_maintenance()
             self.machine.doTick()
 
     def advance(self, seconds: float) -> None:

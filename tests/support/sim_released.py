@@ -21,8 +21,8 @@ class ReleasedRaft(Raft):
     def _holds_votes(self, now_s: float) -> bool:
         return self._leader_is_alive(now_s)
 
-    def _judged(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
-        return msgspec.structs.replace(super()._judged(message, accepted=accepted, index=index), votes_held_ms=0)
+    def _append_reply(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
+        return msgspec.structs.replace(super()._append_reply(message, accepted=accepted, index=index), votes_held_ms=0)
 
-    def _owe(self, index: int) -> None:
+    def _record_lost_entries(self, index: int) -> None:
         """It does not know that its disk forgot something."""

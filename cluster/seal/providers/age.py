@@ -87,10 +87,13 @@ AGE = ProviderType(
     name="age",
     help="an age identity file on each node; for development only",
     parameters=(
-        Parameter("recipient", "the age1... recipient to encrypt to; defaults to the identity file's recipient",
-                  check=_check_recipient),
+        Parameter(
+            "recipient",
+            "the age1... recipient to encrypt to; defaults to the identity file's recipient",
+            check=_check_recipient,
+        ),
     ),
     credentials=AgeCredentials,
     open=_open,
     development=True,
-)  # fmt: skip
+)

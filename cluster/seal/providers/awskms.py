@@ -21,13 +21,26 @@ from holdfast.cluster.seal.providers.urls import check_endpoint
 from holdfast.common.tls import describe_failure
 
 _WRONG_KEY = frozenset({"InvalidCiphertextException", "IncorrectKeyException"})
-_REFUSED = frozenset({
-    "AccessDeniedException", "UnrecognizedClientException", "InvalidSignatureException", "ExpiredTokenException",
-    "IncompleteSignature", "InvalidClientTokenId", "MissingAuthenticationToken", "OptInRequired",
-})  # fmt: skip
-_MISCONFIGURED = frozenset({
-    "NotFoundException", "InvalidArnException", "InvalidKeyUsageException", "ValidationException",
-})  # fmt: skip
+_REFUSED = frozenset(
+    {
+        "AccessDeniedException",
+        "UnrecognizedClientException",
+        "InvalidSignatureException",
+        "ExpiredTokenException",
+        "IncompleteSignature",
+        "InvalidClientTokenId",
+        "MissingAuthenticationToken",
+        "OptInRequired",
+    }
+)
+_MISCONFIGURED = frozenset(
+    {
+        "NotFoundException",
+        "InvalidArnException",
+        "InvalidKeyUsageException",
+        "ValidationException",
+    }
+)
 
 
 class AwsKmsProvider:
@@ -40,15 +53,15 @@ class AwsKmsProvider:
         self._profile = profile
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        response = self._ask("encrypt", KeyId=self._key_id, Plaintext=key, EncryptionContext=binding.context)
+        response = self._call("encrypt", KeyId=self._key_id, Plaintext=key, EncryptionContext=binding.context)
         return bytes(response["CiphertextBlob"])
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
         """Unwrap without a key id: the ciphertext identifies its key, and an alias may have moved to another key."""
-        response = self._ask("decrypt", CiphertextBlob=blob, EncryptionContext=binding.context)
+        response = self._call("decrypt", CiphertextBlob=blob, EncryptionContext=binding.context)
         return bytes(response["Plaintext"])
 
-    def _ask(self, operation: str, **arguments: object) -> dict[str, Any]:
+    def _call(self, operation: str, **arguments: object) -> dict[str, Any]:
         try:
             import boto3
             from botocore import exceptions

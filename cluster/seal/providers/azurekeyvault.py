@@ -47,7 +47,7 @@ class AzureKeyVaultProvider:
     def wrap(self, key: bytes, binding: Binding) -> bytes:
         """Wrap a key. The envelope enforces the binding."""
         del binding
-        done = self._ask(f"{self._vault}/keys/{self._key}", "wrap_key", key)
+        done = self._call(f"{self._vault}/keys/{self._key}", "wrap_key", key)
         return msgspec.msgpack.encode(_Wrap(done.key_id, done.encrypted_key))
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
@@ -60,14 +60,14 @@ class AzureKeyVaultProvider:
                 Health.WRONG_KEY, "the stored wrapped key is not an Azure Key Vault ciphertext"
             ) from None
         version = wrap.key.rpartition("/")[2]
-        return bytes(self._ask(f"{self._vault}/keys/{self._key}/{version}", "unwrap_key", wrap.sealed).key)
+        return bytes(self._call(f"{self._vault}/keys/{self._key}/{version}", "unwrap_key", wrap.sealed).key)
 
-    def _ask(self, key_id: str, operation: str, data: bytes) -> Any:
+    def _call(self, key_id: str, operation: str, data: bytes) -> Any:
         try:
             from azure.core import exceptions
             from azure.keyvault.keys.crypto import CryptographyClient, KeyWrapAlgorithm
         except ImportError:
-            raise _lacking() from None
+            raise _sdk_missing() from None
         ca_file = self._credentials.ca_file
         options: dict[str, Any] = {"connection_verify": ca_file} if ca_file else {}
         options |= {"connection_timeout": SOCKET_TIMEOUT_S, "read_timeout": SOCKET_TIMEOUT_S, "retry_total": 1}
@@ -99,7 +99,7 @@ class AzureKeyVaultProvider:
         try:
             from azure import identity
         except ImportError:
-            raise _lacking() from None
+            raise _sdk_missing() from None
         credentials = self._credentials
         if not credentials.client_id:
             return identity.DefaultAzureCredential(exclude_interactive_browser_credential=True, **options)
@@ -112,7 +112,7 @@ class AzureKeyVaultProvider:
         return identity.ClientSecretCredential(credentials.tenant_id, credentials.client_id, secret, **options)
 
 
-def _lacking() -> ProviderError:
+def _sdk_missing() -> ProviderError:
     return ProviderError(Health.MISCONFIGURED, "this node lacks Azure's SDK: pip install 'holdfast-secrets[azure]'")
 
 

@@ -28,7 +28,7 @@ _HEALTH = {
     "NOT_FOUND": Health.MISCONFIGURED,
     "INVALID_ARGUMENT": Health.MISCONFIGURED,
 }
-_DO = {
+_ADVICE = {
     Health.REFUSED: "rejected this node's credentials; check its role on the key"
     " (cloudkms.cryptoKeyVersions.useToEncrypt and useToDecrypt)",
     Health.MISCONFIGURED: "cannot use the key for this operation; check project, region, key_ring and crypto_key",
@@ -46,12 +46,12 @@ class GcpCkmsProvider:
         self._credentials_file = credentials_file
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        return bytes(self._ask("encrypt", binding, plaintext=key).ciphertext)
+        return bytes(self._call("encrypt", binding, plaintext=key).ciphertext)
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        return bytes(self._ask("decrypt", binding, ciphertext=blob).plaintext)
+        return bytes(self._call("decrypt", binding, ciphertext=blob).plaintext)
 
-    def _ask(self, operation: str, binding: Binding, **data: bytes) -> Any:
+    def _call(self, operation: str, binding: Binding, **data: bytes) -> Any:
         try:
             from google.api_core import exceptions
             from google.auth import exceptions as auth_exceptions
@@ -104,7 +104,7 @@ def _error_of(code: str, *, unwraps: bool) -> ProviderError:
     health = _HEALTH.get(code, Health.UNREACHABLE)
     if unwraps and code == "INVALID_ARGUMENT":
         health = Health.WRONG_KEY
-    return ProviderError(health, f"Cloud KMS {_DO[health]} ({code})")
+    return ProviderError(health, f"Cloud KMS {_ADVICE[health]} ({code})")
 
 
 def _check_part(text: str) -> None:

@@ -29,7 +29,7 @@ class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
     duration_s: float = 0.0
 
 
-class _Seen(NamedTuple):
+class _Row(NamedTuple):
     """A table row. `began_s` is the monotonic start time of the last reported attempt."""
 
     record: ProviderRecord
@@ -41,7 +41,7 @@ class HealthTable:
     """The status of every provider."""
 
     def __init__(self) -> None:
-        self._statuses: dict[str, _Seen] = {}
+        self._statuses: dict[str, _Row] = {}
 
     @property
     def statuses(self) -> tuple[ProviderStatus, ...]:
@@ -76,12 +76,12 @@ class HealthTable:
             succeeded_s=now_s if health is Health.HEALTHY else before.succeeded_s,
             duration_s=duration_s,
         )
-        self._statuses[record.name] = _Seen(record, after, began_s)
+        self._statuses[record.name] = _Row(record, after, began_s)
         return after.health is not before.health
 
-    def _seen(self, record: ProviderRecord) -> _Seen:
+    def _seen(self, record: ProviderRecord) -> _Row:
         seen = self._statuses.get(record.name)
         if seen is not None and seen.record == record:
             return seen
         status = ProviderStatus(name=record.name, type=record.type, priority=record.priority)
-        return _Seen(record, status, began_s=-math.inf)
+        return _Row(record, status, began_s=-math.inf)

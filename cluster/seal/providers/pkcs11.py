@@ -19,7 +19,7 @@ from holdfast.cluster.seal.providers.pkcs11_token import Pkcs11Token, error_of, 
 _IV_BYTES = 12
 _TAG_BITS = 128
 
-_VAGUE = frozenset({"GeneralError", "FunctionFailed"})
+_AMBIGUOUS = frozenset({"GeneralError", "FunctionFailed"})
 """Errors that any HSM returns when it is broken, and that some, including SoftHSM, return for a foreign ciphertext."""
 
 
@@ -52,7 +52,7 @@ class Pkcs11Provider(Pkcs11Token):
             try:
                 return bytes(getattr(key, function)(data, **gcm))
             except library.PKCS11Error as error:
-                if operation == "unwrap" and type(error).__name__ in _VAGUE and _works(key, gcm):
+                if operation == "unwrap" and type(error).__name__ in _AMBIGUOUS and _works(key, gcm):
                     message = f"the key in the token does not decrypt the wrapped key ({type(error).__name__})"
                     raise ProviderError(Health.WRONG_KEY, message) from None
                 raise error_of(error, operation) from None

@@ -14,14 +14,28 @@ from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.credentials import Pkcs11Credentials, read_secret
 
 _PIN = frozenset({"PinIncorrect", "PinInvalid", "PinLenRange"})
-_REFUSED = frozenset({
-    "PinLocked", "PinExpired", "UserPinNotInitialized", "UserTooManyTypes", "UserNotLoggedIn", "FunctionRejected",
-})  # fmt: skip
+_REFUSED = frozenset(
+    {
+        "PinLocked",
+        "PinExpired",
+        "UserPinNotInitialized",
+        "UserTooManyTypes",
+        "UserNotLoggedIn",
+        "FunctionRejected",
+    }
+)
 _CIPHERTEXT = frozenset({"EncryptedDataInvalid", "EncryptedDataLenRange", "SignatureInvalid", "DataInvalid"})
-_KEY = frozenset({
-    "MechanismInvalid", "MechanismParamInvalid", "KeyTypeInconsistent", "KeySizeRange", "FunctionNotSupported",
-    "ArgumentsBad", "KeyFunctionNotPermitted",
-})  # fmt: skip
+_KEY = frozenset(
+    {
+        "MechanismInvalid",
+        "MechanismParamInvalid",
+        "KeyTypeInconsistent",
+        "KeySizeRange",
+        "FunctionNotSupported",
+        "ArgumentsBad",
+        "KeyFunctionNotPermitted",
+    }
+)
 
 
 class Pkcs11Token:

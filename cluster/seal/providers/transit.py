@@ -188,11 +188,10 @@ TRANSIT = ProviderType(
     help="a key in another cluster's transit engine (Vault's API)",
     parameters=(
         Parameter("address", "https://HOST[:PORT]; the default port is 8200", required=True, check=check_https),
-        Parameter("key", "the name of an AEAD key, such as aes256-gcm96", required=True,
-                  check=_check_segment),
+        Parameter("key", "the name of an AEAD key, such as aes256-gcm96", required=True, check=_check_segment),
         Parameter("mount", "the mount path of the transit engine", default="transit", check=_check_path),
         Parameter("namespace", "the namespace of the mount", check=_check_path),
     ),
     credentials=TransitCredentials,
     open=_open,
-)  # fmt: skip
+)

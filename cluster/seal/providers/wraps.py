@@ -108,7 +108,7 @@ class ProviderWraps:
             raise _refused(spec.name, error) from None
         keyring = await self._keyring()
         wrap = self._seal.with_root_key(
-            lambda root_key: _wrap_proved(
+            lambda root_key: _verified_wrap(
                 root_key, keyring, wrapping_key, sealed_key, binding, self._runtime.random_bytes
             )
         )
@@ -131,7 +131,7 @@ class ProviderWraps:
         Raises InvalidArgument for the Shamir seal, NotFound, Conflict, or an error of `propose`.
         """
         if name == SEAL_TYPE:
-            raise _shamir_stays()
+            raise _shamir_is_built_in()
         providers, revision = await self._read()
         if providers.find(name) is None:
             raise NotFound("there is no such seal provider: `holdfast operator seal-provider list` shows them")
@@ -209,12 +209,12 @@ class ProviderWraps:
     async def _sealed_key(self, parameters: Mapping[str, str], binding: Binding) -> tuple[bytes, bytes]:
         """Return a new wrapping key and the provider's wrap of it, after a round-trip test. Raises ProviderError."""
         wrapping_key = self._runtime.random_bytes(KEY_BYTES)
-        sealed_key = await self._ask("wrap", wrapping_key, parameters, binding)
+        sealed_key = await self._call("wrap", wrapping_key, parameters, binding)
         if not 0 < len(sealed_key) <= envelope.SEALED_BYTES_MAX:
             raise ProviderError(
                 Health.FAILED, "the provider returned a wrapped key that is empty or too large to store"
             )
-        opened = await self._ask("unwrap", sealed_key, parameters, binding)
+        opened = await self._call("unwrap", sealed_key, parameters, binding)
         if not envelope.same(opened, wrapping_key):
             raise ProviderError(Health.WRONG_KEY, "the provider unwrapped a different key than it wrapped")
         return wrapping_key, sealed_key
@@ -222,9 +222,9 @@ class ProviderWraps:
     async def _wrapping_key(self, record: ProviderRecord) -> tuple[bytes, Binding]:
         binding = record.binding(self._cluster_id)
         sealed_key = envelope.sealed_key(record.wrap)
-        return await self._ask("unwrap", sealed_key, record.parameters, binding), binding
+        return await self._call("unwrap", sealed_key, record.parameters, binding), binding
 
-    async def _ask(
+    async def _call(
         self, operation: Literal["wrap", "unwrap"], data: bytes, parameters: Mapping[str, str], binding: Binding
     ) -> bytes:
         kind = TYPES.get(binding.type)
@@ -263,7 +263,7 @@ class ProviderWraps:
 
 def _checked(spec: Spec) -> dict[str, str]:
     if spec.name == SEAL_TYPE:
-        raise _shamir_stays()
+        raise _shamir_is_built_in()
     if not NAME_PATTERN.fullmatch(spec.name):
         raise InvalidArgument(f"a provider's name must consist of {NAME_RULE}", field="name")
     kind = TYPES.get(spec.type)
@@ -274,7 +274,7 @@ def _checked(spec: Spec) -> dict[str, str]:
     return kind.checked(spec.parameters)
 
 
-def _shamir_stays() -> InvalidArgument:
+def _shamir_is_built_in() -> InvalidArgument:
     return InvalidArgument(
         "the Shamir seal is built in and cannot be added or removed; its shares always unseal", field="name"
     )
@@ -295,7 +295,7 @@ def _opens(root_key: bytes, keyring: Record) -> bool:
     return True
 
 
-def _wrap_proved(
+def _verified_wrap(
     root_key: bytes,
     keyring: Record,
     wrapping_key: bytes,

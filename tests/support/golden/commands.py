@@ -119,7 +119,7 @@ class Scene(LinkCommands, ClientCommands):
     def patience(self, words: list[str]) -> None:
         actor = self._actor(words[0])
         actor.dice.share = float(words[1])
-        actor.machine._put_off_election(self.stage.now_s)
+        actor.machine._reset_election_timer(self.stage.now_s)
 
     def tick(self, words: list[str]) -> None:
         for node_id in words:

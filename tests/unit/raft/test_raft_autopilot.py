@@ -156,8 +156,8 @@ def test_a_leader_removes_one_dead_member_at_a_time_and_keeps_its_configuration(
     assert node.machine.log.configurations.voters == tuple("abc")
     live(node, 70.0)
     assert node.machine.log.configurations.voters == tuple("abc")
-    assert node.machine.piloting.config == CLEANUP
-    assert node.restarted(cluster="abcde").machine.piloting.config == CLEANUP
+    assert node.machine.autopilot.config == CLEANUP
+    assert node.restarted(cluster="abcde").machine.autopilot.config == CLEANUP
 
 
 def test_a_learner_is_promoted_after_the_stabilization_time() -> None:
@@ -171,6 +171,6 @@ def test_a_learner_is_promoted_after_the_stabilization_time() -> None:
     assert "d" not in node.machine.log.configurations.voters
     live(node, 2.0)
     assert "d" in node.machine.log.configurations.voters
-    state = node.machine.piloting.state(node.machine.leadership)  # type: ignore[arg-type]
+    state = node.machine.autopilot.state(node.machine.leadership)  # type: ignore[arg-type]
     assert (state.healthy, state.failure_tolerance, state.leader) == (True, 1, "a")
     assert [server.last_term for server in state.servers] == [1, 1, 1, 1]

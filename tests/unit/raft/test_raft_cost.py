@@ -82,8 +82,8 @@ def test_a_leader_at_rest_looks_after_the_rest_with_every_second_heartbeat(monke
     leadership = node.machine.leadership
     assert leadership is not None
     cared: list[float] = []
-    care = node.machine._care
-    monkeypatch.setattr(node.machine, "_care", lambda now_s: (cared.append(now_s), care(now_s)))
+    care = node.machine._maintain
+    monkeypatch.setattr(node.machine, "_maintain", lambda now_s: (cared.append(now_s), care(now_s)))
 
     def heartbeats(count: int) -> int:
         cared.clear()

@@ -16,7 +16,7 @@ from support.raft_rig import Alone, member, members, put
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES, Applied, Conflicted, Duplicate, Role
 from holdfast.cluster.raft.messages import TimeoutNow
-from holdfast.cluster.raft.node import RaftNode, _late_transfer
+from holdfast.cluster.raft.node import RaftNode, _transfer_timeout_error
 from holdfast.cluster.raft.raft import Raft
 from holdfast.cluster.raft.timing import Limits
 from holdfast.cluster.runtime import Runtime
@@ -427,14 +427,14 @@ def test_a_transfer_that_may_still_happen_has_an_unknown_outcome() -> None:
     machine = leadership.machine
     assert machine.leadership is not None
     machine.transfer("c")
-    assert isinstance(_late_transfer(machine.leadership), Unavailable), "c has not caught up and was not asked"
+    assert isinstance(_transfer_timeout_error(machine.leadership), Unavailable), "c has not caught up and was not asked"
     machine.transfer("b")
     leadership.tick()
     assert leadership.take(TimeoutNow, "b")
     leadership.acknowledge("b")
     leadership.advance(0.2)
-    assert isinstance(_late_transfer(machine.leadership), OutcomeUnknown)
-    assert isinstance(_late_transfer(None), OutcomeUnknown)
+    assert isinstance(_transfer_timeout_error(machine.leadership), OutcomeUnknown)
+    assert isinstance(_transfer_timeout_error(None), OutcomeUnknown)
 
 
 @pytest.mark.parametrize("run_loop", [asyncio.run, uvloop.run])

@@ -129,14 +129,14 @@ async def test_nodes_that_were_never_unsealed_ask_and_are_unsealed() -> None:
 
 
 async def test_a_node_that_met_the_unforeseen_asks_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    ask, failures = KeyReceiver._ask_everyone, [RuntimeError("unforeseen") for _ in NAMES]
+    ask, failures = KeyReceiver._request_from_members, [RuntimeError("unforeseen") for _ in NAMES]
 
     async def failing(receiver: KeyReceiver) -> None:
         if failures:
             raise failures.pop()
         await ask(receiver)
 
-    monkeypatch.setattr(KeyReceiver, "_ask_everyone", failing)
+    monkeypatch.setattr(KeyReceiver, "_request_from_members", failing)
     async with three_nodes(ask=True) as three:
         await until(lambda: not any(node.seal.sealed for node in three.nodes))
         assert not failures
