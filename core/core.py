@@ -44,6 +44,7 @@ from holdfast.core.pipeline.call import Admitted, Call, Forwarder, Limits
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.node_operations import Actions
 from holdfast.core.pipeline.postprocess import Postprocessor, as_lenient
@@ -195,6 +196,7 @@ class Core:
             runtime=runtime,
             limits=self._limits,
             check_room=check_room,
+            deferral=Deferral(engines, self._gate),
         )
         self._actions = Actions(
             node_id,

@@ -9,6 +9,7 @@ from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.leases.expiration_manager import ExpirationManager
@@ -51,6 +52,11 @@ class Upkeep:
             secondary=replication.is_secondary,
             removed_mounts=RemovedMounts(replication),
         )
+        self._deferred = DeferredWrites(
+            consensus,
+            barrier=barrier,
+            can_write=lambda: not replication.is_secondary() or replication.shared_writes.reachable,
+        )
         self._namespaces = replication.own_namespaces(consensus, barrier)
         self._filters = replication.path_filters(consensus, barrier)
         self.leases = ExpirationManager(
@@ -71,6 +77,7 @@ class Upkeep:
         return (
             loop("housekeeping", own(self._housekeeper.turn)),
             loop("periodic work", own(self._periodic.turn)),
+            loop("deferred writes", own(self._deferred.turn)),
             loop("namespaces", self._namespaces),
             loop("path filters", self._filters.step),
             loop("promotion readiness", self._replication.readiness.step),

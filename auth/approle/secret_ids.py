@@ -81,11 +81,13 @@ def secret_id_paths() -> Sequence[PathSpec]:
             captures=ROLE_NAME,
             caseless=True,
         ),
-        _asking(f"{base}/secret-id/lookup", OperationSpec(_lookup, "Read the properties of a secret ID.", by_id)),
+        _asking(
+            f"{base}/secret-id/lookup", OperationSpec(_lookup, "Read the properties of a secret ID.", by_id, reads=True)
+        ),
         _asking(f"{base}/secret-id/destroy", OperationSpec(_destroy, "Destroy a secret ID.", by_id), delete=True),
         _asking(
             f"{base}/secret-id-accessor/lookup",
-            OperationSpec(_lookup, "Read the properties of a secret ID by its accessor.", by_accessor),
+            OperationSpec(_lookup, "Read the properties of a secret ID by its accessor.", by_accessor, reads=True),
         ),
         _asking(
             f"{base}/secret-id-accessor/destroy",

@@ -11,6 +11,7 @@ import dataclasses
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
+from holdfast.core.identity.provisional import provisional_prefix
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.policy.templates import AliasFacts, EntityPolicies, GroupFacts, Subject
@@ -29,7 +30,16 @@ async def identified(txn: Transaction, token: Known) -> Known:
 async def given_by(txn: Transaction, scope: Scope, entity_id: str) -> EntityPolicies:
     """Like `policies_of`, but cached for all tokens and logins of the entity."""
     prefix = identity_prefix(scope)
-    return await txn.cached((prefix, entity_id), lambda part: policies_of(part.view(prefix), entity_id))
+
+    async def load(part: Transaction) -> EntityPolicies:
+        try:
+            return await policies_of(part.view(prefix), entity_id)
+        except PermissionDenied:
+            if await Directory(part.view(prefix)).moved(entity_id) is not None:
+                raise
+        return await policies_of(part.view(provisional_prefix(scope)), entity_id)
+
+    return await txn.cached((prefix, entity_id), load)
 
 
 async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from holdfast.common import json_codec
+from holdfast.core.background import deferred_writes
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.plugin import Engine, NewLease
 from holdfast.core.plugin.leasing import LEASE_CALL_S, PRIVATE_BYTES_MAX, LeaseContext
@@ -61,6 +62,8 @@ class Calling:
     async def revoke(self, txn: Transaction, entry: LeaseEntry, now: datetime) -> None:
         """Revoke a lease's secret. Raises EngineFailed; Sealed and Fatal propagate unchanged."""
         revoke = getattr(self._engine(entry), "revoke", None)
+        if hasattr(self._engine(entry), "deferrable_folder"):  # the engine must see what the request stored
+            await deferred_writes.apply(txn, entry.mount, entry.ref)
         if revoke is not None:
             await self._call(revoke, self._context(entry, now, 0), txn, entry)
 

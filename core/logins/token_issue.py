@@ -6,7 +6,8 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
-from holdfast.core.identity import entity_of_login, given_by, identity_prefix
+from holdfast.core.identity import entity_of_login, given_by, identity_prefix, provisional
+from holdfast.core.identity.login import GROUP_ALIASES_MAX
 from holdfast.core.identity.mfa.logins import LoginAt
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
@@ -29,6 +30,7 @@ async def holder_of(
     remote_address: str,
     now: datetime,
     random_bytes: Callable[[int], bytes],
+    without_primary: bool = False,
 ) -> tuple[str, EntityPolicies]:
     """Validate a login, and return its entity's ID and policies.
 
@@ -47,6 +49,9 @@ async def holder_of(
             " set token_type to service"
         )
     identity = txn.view(identity_prefix(at.scope))
+    names, groups = (login.alias, *login.other_aliases), (login.groups or ())[:GROUP_ALIASES_MAX]
+    if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups):
+        identity = txn.view(provisional.provisional_prefix(at.scope))
     alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata
     entity_id = await entity_of_login(
         identity,

@@ -119,9 +119,32 @@ class Call:
     """
 
     __slots__ = (
-        "_memo", "alias", "begun", "caught_up", "committed", "deadline", "found", "guarded", "ignored", "intent",
-        "mount_type", "mounts", "noted", "now", "open", "own_id", "place", "refused", "request", "reservation",
-        "settled", "trail", "unauthenticated", "use_claim",
+        "_memo",
+        "alias",
+        "begun",
+        "caught_up",
+        "committed",
+        "deadline",
+        "found",
+        "guarded",
+        "ignored",
+        "intent",
+        "lease_name",
+        "mount_type",
+        "mounts",
+        "noted",
+        "now",
+        "open",
+        "own_id",
+        "place",
+        "refused",
+        "request",
+        "reservation",
+        "settled",
+        "trail",
+        "unauthenticated",
+        "use_claim",
+        "without_primary",
     )  # fmt: skip
 
     def __init__(self, request: Request, deadline: Deadline, trail: AuditTrail) -> None:
@@ -132,6 +155,10 @@ class Call:
         self.unauthenticated = False
         self.open = False
         self.own_id = False
+        self.lease_name = ""
+        """The random name of the lease that the last evaluation registered."""
+        self.without_primary = False
+        """Whether this is a performance secondary whose primary is unreachable."""
         self.caught_up = False
         """Whether this performance secondary has caught up with its primary since the request arrived."""
         self.use_claim = b""

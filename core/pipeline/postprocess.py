@@ -135,7 +135,7 @@ class Postprocessor:
                 lease_duration_s=entry.first_ttl_s,
                 renewable=entry.renewable,
             )
-        call.intent = None
+        call.intent, call.lease_name = None, "" if entry is None else entry.ref
         if act is not None:
             response = msgspec.structs.replace(response, act=None)
             call.intent = self._acting.intended(act, admitted, entry)
@@ -177,7 +177,13 @@ class Postprocessor:
             at = LoginAt(route.mount, route.mount_path, call.place.path, context.scope, codes)
         remote_address, now = call.request.remote_address, context.now
         entity_id, identity = await holder_of(
-            login, txn, at, remote_address=remote_address, now=now, random_bytes=random_bytes
+            login,
+            txn,
+            at,
+            remote_address=remote_address,
+            now=now,
+            random_bytes=random_bytes,
+            without_primary=call.without_primary,
         )
         mfa_response = await second_factor(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
         if mfa_response is not None:

@@ -20,6 +20,7 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, Limits
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
+from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
@@ -61,6 +62,7 @@ class Writes:
         runtime: Runtime,
         limits: Limits,
         check_room: Callable[[], None],
+        deferral: Deferral,
     ) -> None:
         self._admission = admission
         self._committer = committer
@@ -68,6 +70,7 @@ class Writes:
         self._acting = acting
         self._runtime = runtime
         self._check_room = check_room
+        self._deferral = deferral
         self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
         self.secondary = SecondaryWrites(admission, committer, runtime=runtime, limits=limits)
         self._failed_logins = FailedLogins()
@@ -221,6 +224,7 @@ class Writes:
             view = txn.view(lockout.lockout_prefix(call.place.scope))
             await lockout.check(view, *call.alias, self._runtime.now(), self._failed_logins)
         call.refused, on_secondary = False, self.secondary.primary is not None
+        call.without_primary = self.secondary.primary is not None and not self.secondary.primary.reachable
         check_use_left(call, admitted.known)
         try:
             result, effective = await run(txn, admitted), admitted
@@ -242,6 +246,8 @@ class Writes:
         if on_secondary:
             await self.secondary.confirm_result(call, txn, effective, result)
         response = result if result.refusal else await self._postprocessor.finish(txn, call, effective, result)
+        if call.without_primary:
+            await self._deferral.defer(call, txn, effective)
         if admitted.known.entry.num_uses:
             if on_secondary:
                 await self.secondary.claim_use(call, txn, admitted.known)

@@ -45,6 +45,7 @@ class PkiEngine:
     help = "X.509 certificates: CAs, roles and revocation, compatible with Vault's PKI engine."
     period_s = 30.0
     revokes_in_view = True
+    deferrable_folder = "certs"
 
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()

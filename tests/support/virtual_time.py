@@ -36,6 +36,16 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return 1000.0 + self._skipping.skipped_s
 
+    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:
+        """Run work for the default executor in the loop, because virtual time does not wait for threads."""
+        if executor is not None:
+            return super().run_in_executor(executor, func, *args)
+
+        async def run() -> T:
+            return func(*args)
+
+        return self.create_task(run())
+
 
 class LoopWorker:
     """In place of the thread in which a node's jobs run: the loop does them, a moment later."""

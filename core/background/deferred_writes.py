@@ -1,0 +1,106 @@
+"""New shared records that a performance secondary stores locally while its primary is unreachable.
+
+An engine may declare one `deferrable_folder` of uniquely named records that no later decision depends on, such as
+issued certificates. A request that only adds records there does not need the primary. The leader sends them later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+import msgspec
+import structlog
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.identity import provisional
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.namespaces.table import NAMESPACES_MAX
+from holdfast.core.plugin.names import all_names
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import MAX_BATCH_BYTES
+from holdfast.storage.decoding import FORMAT, decode_record
+from holdfast.storage.transaction import Transaction
+
+PREFIX = "local/deferred"
+"""Holds `<mount UUID>/<name>`. A request that has a lease uses the lease's name."""
+
+PAGE = 50
+
+IDLE_S, BUSY_S = 2.0, 0.05
+
+_TIMEOUT_S = 10.0
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+class _Deferred(msgspec.Struct, frozen=True, kw_only=True):
+    """mount_table: the path of the table that lists the mount. records: by absolute path."""
+
+    mount_table: str
+    records: dict[str, bytes]
+    format: int = FORMAT
+
+
+def store(txn: Transaction, mount: str, name: str, *, mount_table: str, records: Mapping[str, bytes]) -> None:
+    """Store the records of one request locally. mount: the mount's UUID."""
+    txn.put(f"{PREFIX}/{mount}/{name}", msgspec.msgpack.encode(_Deferred(mount_table=mount_table, records={**records})))
+
+
+async def apply(txn: Transaction, mount: str, name: str) -> None:
+    """Move the deferred records of one request, if any, to their mount. Discard them if the mount is gone."""
+    path = f"{PREFIX}/{mount}/{name}"
+    stored = await txn.get(path)
+    if stored is None:
+        return
+    deferred = decode_record(stored, _Deferred, "a deferred write")
+    txn.delete(path)
+    table = await txn.get(deferred.mount_table)
+    if table is None or all(one.uuid != mount for one in MountTable.decode(table).mounts.values()):
+        return
+    for target, value in deferred.records.items():
+        if await txn.get(target) is None:  # an earlier attempt may have reached the primary
+            txn.put(target, value)
+
+
+class DeferredWrites:
+    """Sends deferred records and provisional entities to the primary. It also runs after a promotion.
+
+    barrier: returns the open barrier; raises Sealed. can_write: whether shared records can be committed now."""
+
+    def __init__(self, consensus: Consensus, *, barrier: Callable[[], Barrier], can_write: Callable[[], bool]) -> None:
+        self._consensus = consensus
+        self._barrier = barrier
+        self._can_write = can_write
+
+    async def turn(self) -> float:
+        """Send one page for each mount and namespace. A step of a LeaderLoop."""
+        if not self._consensus.reign() or not self._can_write():
+            return IDLE_S
+        listing, sent = self._transaction(), False
+        for mount in await all_names(listing, PREFIX):
+            txn = self._transaction()
+            for name in await txn.list(f"{PREFIX}/{mount}", limit=PAGE):
+                if txn.written_bytes < MAX_BATCH_BYTES // 2:
+                    await apply(txn, mount.removesuffix("/"), name)
+            sent |= await self._commit(txn)
+        for scope in await scopes_after(listing, None, NAMESPACES_MAX + 1):
+            txn = self._transaction()
+            await provisional.publish(txn, scope, limit=PAGE)
+            if txn.writes and await txn.get(scope.shared(MOUNTS_NAME)) is not None:  # the namespace is replicated here
+                sent |= await self._commit(txn)
+        return BUSY_S if sent else IDLE_S
+
+    async def _commit(self, txn: Transaction) -> bool:
+        if not txn.writes:
+            return False
+        try:
+            await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S)
+        except FailedPrecondition as error:  # a filter excludes this mount by now; the others must not wait for it
+            log.warning("deferred_write_rejected", message=error.message)
+            return False
+        return True
+
+    def _transaction(self) -> Transaction:
+        return Transaction(self._consensus, self._barrier())

@@ -1,0 +1,61 @@
+"""Entities of first logins on a performance secondary whose primary is unreachable.
+
+A provisional entity is stored in a local identity store, and has one alias and no groups, policies or second factors.
+It is later moved to the shared store under the same id, so disabling the entity also stops its earlier tokens.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from holdfast.core.identity.context import IDENTITY_NAME, identity_prefix
+from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.records import MERGED_MAX
+from holdfast.core.mounts.scope import Scope
+from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.transaction import Transaction
+
+
+def provisional_prefix(scope: Scope) -> str:
+    """Return the path of a namespace's local identity store."""
+    return scope.local(IDENTITY_NAME)
+
+
+async def is_unknown(
+    txn: Transaction, scope: Scope, accessor: str, names: Sequence[str], groups: Sequence[str]
+) -> bool:
+    """Return whether a login may get a provisional entity: the shared store has no entity for any of its names and no
+    group for any of its groups, so there is no restriction to bypass."""
+    if await txn.feature_level() < FeatureLevel.V0_3:  # older nodes would reject the token
+        return False
+    shared = Directory(txn.view(identity_prefix(scope)))
+    for name in names:
+        if await shared.entity_of_alias(accessor, name) is not None:
+            return False
+    for group in groups:
+        if await shared.group_of_alias(accessor, group) is not None:
+            return False
+    return True
+
+
+async def publish(txn: Transaction, scope: Scope, *, limit: int) -> None:
+    """Move up to `limit` provisional entities to the shared store. If an alias has another entity by now, merge into
+    that entity, whose restrictions then apply."""
+    view = txn.view(provisional_prefix(scope))
+    local, shared = Directory(view), Directory(txn.view(identity_prefix(scope)))
+    for entity_id in await view.list("entity", limit=limit):
+        entity = await local.entity(entity_id)
+        if entity is None:
+            continue
+        local.drop_entity(entity)
+        if await shared.moved(entity_id) is not None:  # an earlier attempt reached the primary
+            continue
+        [alias] = entity.aliases
+        owner = await shared.entity_of_alias(alias.mount_accessor, alias.name)
+        if owner is None:
+            taken = await shared.named_by("entity-name", entity.name)
+            await shared.put_entity(msgspec.structs.replace(entity, name=f"entity_{entity.id}") if taken else entity)
+        elif len(owner.merged) < MERGED_MAX:  # otherwise its tokens are rejected, and their holders log in again
+            await shared.put_entity(msgspec.structs.replace(owner, merged=(*owner.merged, entity_id)), owner)

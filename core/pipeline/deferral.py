@@ -1,0 +1,50 @@
+"""Lets a request succeed without the primary if it only adds records to its engine's `deferrable_folder`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from holdfast.core.background import deferred_writes
+from holdfast.core.mounts.table import MOUNTS_NAME
+from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.plugin import Engine
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.keys import KeyClass, segment_at
+from holdfast.storage.transaction import Savepoint, Transaction
+
+_NAME_BYTES = 16
+
+
+class Deferral:
+    """engines: by type. barrier: returns the open barrier."""
+
+    def __init__(self, engines: Mapping[str, Engine], barrier: Callable[[], Barrier]) -> None:
+        self._folders: dict[str, str] = {name: getattr(one, "deferrable_folder", "") for name, one in engines.items()}
+        self._barrier = barrier
+
+    async def defer(self, call: Call, txn: Transaction, admitted: Admitted) -> None:
+        """Replace a request's shared writes with one local record, if all of them can be deferred."""
+        mount, context = admitted.route.mount, admitted.context
+        if mount is None or mount.local or call.intent is not None or not self._folders.get(mount.type):
+            return
+        if await txn.feature_level() < FeatureLevel.V0_3:  # an older leader would never send them
+            return
+        folder = f"{admitted.route.view_prefix}/{self._folders[mount.type]}"
+        above, before, read = txn.physical(folder), txn.savepoint(), txn.revisions
+        records: dict[str, bytes] = {}
+        local: dict[bytes, bytes | None] = {}
+        for key, value in before.written.items():
+            if not key.startswith(KeyClass.SHARED.value):
+                local[key] = value
+                continue
+            if value is None or key in read or key == above or not key.startswith(above):
+                return
+            segment = segment_at(key, len(above))
+            if above + segment != key:
+                return
+            records[f"{folder}/{self._barrier().open_segment(above, segment)}"] = value
+        if records:
+            txn.roll_back(Savepoint(local, before.written_bytes))
+            name = call.lease_name or context.random_bytes(_NAME_BYTES).hex()
+            deferred_writes.store(txn, mount.uuid, name, mount_table=context.scope.shared(MOUNTS_NAME), records=records)
