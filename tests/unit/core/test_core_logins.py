@@ -325,7 +325,7 @@ async def test_attempts_at_one_mount_are_bounded_and_leave_the_others_alone() ->
         pass
     release.set()
     await asyncio.gather(*waiting)
-    assert "under way=0" in repr(attempts)
+    assert "in_flight=0" in repr(attempts)
 
 
 async def test_expensive_work_is_bounded_and_a_caller_that_leaves_keeps_no_turn() -> None:

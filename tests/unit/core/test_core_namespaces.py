@@ -395,7 +395,7 @@ async def test_a_request_id_used_in_another_namespace_is_another_request() -> No
     writing = {"data": {"a": 1}}
     await node.ask("update", "kv/data/x", writing, namespace="a", request_id=request_id(1))
     assert await node.ask("update", "kv/data/x", writing, namespace="a", request_id=request_id(1))
-    with pytest.raises(InvalidArgument, match="another request"):
+    with pytest.raises(InvalidArgument, match="a different request"):
         await node.ask("update", "kv/data/x", writing, namespace="c", request_id=request_id(1))
 
 

@@ -146,7 +146,7 @@ def test_what_nothing_serves_is_refused() -> None:
 def test_members_that_an_operation_does_not_take_are_refused_without_being_repeated() -> None:
     assert route("update", "p/only-update/x", {"a": 1}).spec.handler is handler
     assert route("update", "p/free", {"anything": 1}).spec.handler is handler
-    with pytest.raises(InvalidArgument, match=r"it takes: a$") as refusal:
+    with pytest.raises(InvalidArgument, match=r"the operation takes: a$") as refusal:
         route("update", "p/only-update/x", {"a": 1, "hunter2": 1})
     assert refusal.value.field == "data"
     assert "hunter2" not in str(refusal.value)
