@@ -74,7 +74,7 @@ def test_a_member_that_is_not_declared_is_refused_unnamed(data: dict[str, Any]) 
     declared = {"known": Json("A member.")}
     if not any(value for name, value in data.items() if name not in declared):  # what asks for nothing is left out
         return
-    with pytest.raises(InvalidArgument, match="it takes: known") as refused:
+    with pytest.raises(InvalidArgument, match="the operation takes: known") as refused:
         parse(data, declared)
     assert refused.value.field == "data"
     assert MARKED not in str(refused.value)
