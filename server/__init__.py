@@ -1,1 +1,1 @@
-"""Layer 5: front ends, configuration and the composition root of a node."""
+"""Layer 5: the node's configuration, lifecycle and composition root."""

@@ -1,4 +1,4 @@
-"""What surrounds a node's audit devices: events that no request caused, failures, and a leader that cannot audit."""
+"""Node-level auditing: events without a request, device tests, and step-down of a leader that cannot audit."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ from holdfast.storage.decoding import decode_message
 from holdfast.storage.transaction import Transaction
 
 DEVICE_TYPES: tuple[Callable[[], AuditDeviceType], ...] = (FileDevice, SyslogDevice, SocketDevice, HttpDevice)
-"""The registry of audit devices: a new one is a line here."""
+"""The supported audit device types. Register a new type here."""
 
 STEP_DOWN_EVERY_S = 10.0
-"""How often a leader that cannot audit tries to hand leadership on, in seconds."""
+"""Seconds between leadership transfer attempts by a leader that cannot audit."""
 
 TEST_CALL = "audit-device-test"
 
@@ -45,7 +45,7 @@ class _Test(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Auditing:
-    """The audit devices of one node. barrier: the open barrier; raises Sealed."""
+    """The audit devices of one node. barrier: returns the unsealed barrier, or raises Sealed."""
 
     def __init__(
         self,
@@ -75,32 +75,34 @@ class Auditing:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def event(self, name: str, **data: str) -> None:
-        """Record what the node did by itself, soon. Nothing waits for it."""
+        """Record a node-initiated event in the background."""
         self._spawn(self._event(name, data))
 
     def sealed(self, reason: str) -> None:
-        """See AuditDevices."""
+        """Notify the audit devices that the node was sealed."""
         self.devices.sealed(reason)
 
     async def stop(self) -> None:
-        """Let what is under way end, and close the devices."""
+        """Wait for pending tasks, then close the devices."""
         while self._tasks:
             await asyncio.wait(set(self._tasks))
         await self.devices.close()
 
     async def _elsewhere(self, path: str, device: Device) -> tuple[Mapping[str, str], Sequence[str]]:
-        """See Elsewhere."""
-        order = msgspec.msgpack.encode(_Test(path, device))
+        """Test a device on the other members. Return the failures by node id, and the ids of unreachable members."""
+        payload = msgspec.msgpack.encode(_Test(path, device))
         others = sorted({peer.member.node_id for peer in self._consensus.status().peers} - {self._node_id})
 
         async def ask(node_id: str) -> str | None:
             try:
-                return (await call_member(self._calls, node_id, TEST_CALL, order, timeout_s=TEST_S)).decode()
+                return (await call_member(self._calls, node_id, TEST_CALL, payload, timeout_s=TEST_S)).decode()
             except HoldfastError:
                 return None
 
-        answers = dict(zip(others, await asyncio.gather(*map(ask, others)), strict=True))
-        return {node: why for node, why in answers.items() if why}, [n for n, why in answers.items() if why is None]
+        results = dict(zip(others, await asyncio.gather(*map(ask, others)), strict=True))
+        return {node: failure for node, failure in results.items() if failure}, [
+            n for n, failure in results.items() if failure is None
+        ]
 
     async def _answer_test(self, caller: str, payload: bytes) -> bytes:
         test = decode_message(payload, _Test, "a test of an audit device")
@@ -109,12 +111,12 @@ class Auditing:
         return (await self.devices.test_here(txn, test.path, test.device)).encode()
 
     async def _event(self, name: str, data: dict[str, str]) -> None:
-        with suppress(HoldfastError):  # sealed meanwhile: the devices that are open still, if any, take it
+        with suppress(HoldfastError):  # if the node was sealed meanwhile, use the devices that are still open
             await self.devices.current(Transaction(self._consensus, self._barrier()))
         await self.devices.event(name, data)
 
     def _outage(self) -> None:
-        """No device took an entry. A leader in this state refuses every write of the cluster: another one may do."""
+        """Step down when no device accepted an entry: a leader that cannot audit rejects every write in the cluster."""
         if self._consensus.leads() and self._runtime.monotonic() >= self._step_down_due_s:
             self._step_down_due_s = self._runtime.monotonic() + STEP_DOWN_EVERY_S
             self._spawn(self._step_down())

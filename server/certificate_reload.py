@@ -1,7 +1,7 @@
-"""The certificates of a node's ports, read at the start and again at SIGHUP: no restart, and no session is lost.
+"""Loads the node's TLS certificates at startup and reloads them on SIGHUP, without closing connections.
 
-All three ports follow: the client port's next handshakes, the peer port's next sessions, the metrics port's. What is
-read again is first checked like at the start; if anything is wrong with it, everything stays as it was.
+New connections to the API, peer and metrics ports use the reloaded certificates. The files are validated as at startup;
+if validation fails, the current certificates remain in use.
 """
 
 from __future__ import annotations
@@ -22,18 +22,16 @@ from holdfast.server import preflight
 from holdfast.server.config import ConfigError, NodeConfig
 
 EXPIRY_WARNING = timedelta(days=30)
-"""How long before its end a certificate is warned of."""
+"""How long before a certificate expires the node starts to log warnings."""
 
 LOOK_S = 12 * 3600.0
-"""How often a node looks, in seconds."""
+"""Seconds between expiry checks."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 class Certificates(Collector):
-    """Of one node.
-
-    `reload` calls what `on_reload` was given, after the check; each may raise HoldfastError or OSError."""
+    """Reloads a node's certificates and monitors their expiry."""
 
     def __init__(self, config: NodeConfig, *, runtime: Runtime) -> None:
         self._config = config
@@ -43,16 +41,16 @@ class Certificates(Collector):
         self._note()
 
     def on_reload(self, follow: Callable[[], None]) -> None:
-        """Have another port follow."""
+        """Register a callback that runs after the new files are validated. It may raise HoldfastError or OSError."""
         self._followers.append(follow)
 
     def reload(self) -> None:
-        """Read the files again. Never raises: a node goes on with what it has, and its log says why."""
+        """Reload the certificate files. On failure, log the reason and keep the current certificates."""
         try:
             now = self._runtime.now()
             preflight.check_certificates(self._config, file=Path("node.yaml"), now=now)
-            for follow in self._followers:
-                follow()
+            for callback in self._followers:
+                callback()
         except (ConfigError, HoldfastError, OSError) as error:
             log.error("certificates_not_reloaded", reason=str(error))
             return
@@ -65,7 +63,7 @@ class Certificates(Collector):
             self._expiry_s[port] = certificate.not_valid_after_utc.timestamp()
 
     async def step(self) -> float:
-        """Warn of what ends soon, and of what has ended: open connections go on then, and no new one comes about."""
+        """Log certificates that expire soon or have expired. After expiry, only existing connections keep working."""
         now_s = self._runtime.wall_clock()
         for port, end_s in self._expiry_s.items():
             ended = end_s <= now_s
@@ -79,10 +77,10 @@ class Certificates(Collector):
         return min([LOOK_S, *(end_s - now_s + 1 for end_s in self._expiry_s.values() if end_s > now_s)])
 
     def collect(self) -> Iterator[Metric]:
-        """When the certificates in use end."""
+        """Yield the expiry time of each certificate in use."""
         gauge = GaugeMetricFamily(
             "holdfast_certificate_expiry_timestamp_seconds",
-            "Unix time at which the certificate of a port ends.",
+            "Unix time at which the certificate of a port expires.",
             labels=["port"],
         )
         for port, end in self._expiry_s.items():

@@ -1,5 +1,7 @@
-"""Whose client certificates the port takes: what the auth methods of all namespaces name. Each node looks for itself,
-when something has changed that this depends on, and leaves it as it was while it is sealed."""
+"""Keeps the API port's trusted client CAs in sync with the auth methods of all namespaces.
+
+Each node recomputes the list when a relevant record changes. A sealed node keeps its last list.
+"""
 
 from __future__ import annotations
 
@@ -20,21 +22,29 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
 REST_S = 1.0
-"""How long the authorities stay at least, in seconds: each change takes a server of its own on the port, and cuts off
-who connects just then."""
+"""Minimum seconds between changes to the CA list. Each change starts a new server on the port and drops clients that
+are connecting at that moment.
+"""
 
 OFTEN, OFTEN_S, CALM_S = 10, 600.0, 60.0
-"""After so many changes in so many seconds they stay for CALM_S: who may write roles in one namespace disturbs all."""
+"""After OFTEN changes within OFTEN_S seconds, wait CALM_S seconds, because role changes in one namespace affect the
+clients of all namespaces.
+"""
 
 NAMES_BYTES_MAX = 32_768
-"""How long the names of all authorities may be: the handshake shows them to every client."""
+"""The maximum total size of the CA subject names, which the TLS handshake sends to every client."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 class ClientTrust:
-    """methods: by type. trust: has the port take the certificates of some authorities (PEM). takes: whether it can.
-    clock: in seconds."""
+    """Maintains the list of CAs whose client certificates the API port accepts.
+
+    methods: the auth methods by type.
+    trust: configures the port with a list of CAs (PEM).
+    takes: returns whether the port can use a CA.
+    clock: returns the time in seconds.
+    """
 
     def __init__(
         self,
@@ -63,33 +73,33 @@ class ClientTrust:
         consensus.subscribe(self._applied)
 
     def replaced(self) -> None:
-        """The whole state is another."""
+        """Schedule an update because the whole state was replaced."""
         self._changed.set()
 
     async def rest(self, pause_s: float) -> None:
-        """Until there may be something to do."""
+        """Wait for `pause_s`, and then until a relevant record changes."""
         await asyncio.sleep(pause_s)
         await self._changed.wait()
 
     async def step(self) -> float:
-        """Have the port take what the methods name now. Raises Sealed."""
+        """Configure the port with the CAs that the auth methods currently list. Raises Sealed."""
         txn = Transaction(self._consensus, self._barrier())
         self._changed.clear()
         try:
-            named = await self._named(txn)
-            if named != self._trusted:
-                await self._trust(named)
-                self._trusted = named
+            authorities = await self._named(txn)
+            if authorities != self._trusted:
+                await self._trust(authorities)
+                self._trusted = authorities
                 self._changes_s.append(self._clock())
-                log.info("client_authorities", count=len(named))
+                log.info("client_authorities", count=len(authorities))
         except BaseException:
             self._changed.set()
             raise
         return CALM_S if self._clock() - self._changes_s[0] < OFTEN_S else REST_S
 
     async def _named(self, txn: Transaction) -> list[str]:
-        """Each authority once, in an order that stays. Notes what this depends on."""
-        found: dict[str, None] = {}
+        """Return the distinct CAs in a stable order, and record which storage keys they depend on."""
+        authorities: dict[str, None] = {}
         mounts: list[bytes] = []
         for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1):
             record = await txn.get(scope.shared(MOUNTS_NAME))
@@ -97,11 +107,11 @@ class ClientTrust:
                 if mount.kind is Kind.AUTH and mount.type in self._methods:
                     mounts.append(self._barrier().physical(mount.records(scope)))
                     view = txn.view(mount.records(scope))
-                    found.update(dict.fromkeys(await self._methods[mount.type].authorities(view)))
+                    authorities.update(dict.fromkeys(await self._methods[mount.type].authorities(view)))
         self._tables, self._mounts = frozenset(txn.revisions), tuple(mounts)
-        usable = [pem for pem in sorted(found) if pem in self._trusted or self._takes(pem)]
-        if len(usable) < len(found):
-            log.error("client_authorities_unusable", count=len(found) - len(usable))
+        usable = [pem for pem in sorted(authorities) if pem in self._trusted or self._takes(pem)]
+        if len(usable) < len(authorities):
+            log.error("client_authorities_unusable", count=len(authorities) - len(usable))
         return _as_many_as_fit(usable)
 
     def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
@@ -112,7 +122,7 @@ class ClientTrust:
 
 
 def _as_many_as_fit(authorities: Sequence[str]) -> list[str]:
-    """A handshake has an end: what passes it would end every one."""
+    """Return the CAs whose names fit in a TLS handshake. An oversized list would make every handshake fail."""
     fitting, left = [], NAMES_BYTES_MAX
     for pem in authorities:
         left -= len(x509.load_pem_x509_certificate(pem.encode()).subject.public_bytes())

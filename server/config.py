@@ -1,8 +1,6 @@
-"""The configuration of a node: the form of node.yaml, and nothing but its form.
+"""The schema of node.yaml.
 
-Reading is strict, because a misspelt field that is silently ignored is a setting that silently is not in force:
-unknown fields and duplicate keys are refused, and every error names the file and the path of the field. Whether the
-files and addresses named here are usable is checked in `preflight.py`.
+`config_file.py` parses and validates the file. `preflight.py` checks that the files and addresses in it are usable.
 """
 
 from __future__ import annotations
@@ -24,23 +22,22 @@ from holdfast.gateways.aws.names import AwsPlaces
 from holdfast.gateways.azure.places import AzurePlaces
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 
-# Whether a node belongs to a throw-away cluster: one of the chaos harness, or a drill's copy of a real one.
-#
-# Only there may the user who runs a node look into its process (`process.py`). It takes two to say so: node.yaml, and
-# the data folder, which keeps what it was made as (`identity.py`). A folder that holds a real cluster's data never
-# becomes throw-away by a changed configuration, nor the other way round.
+# A throw-away cluster belongs to the chaos harness or to a drill. Only there may the node's user inspect its process
+# (`process.py`). node.yaml and the data folder (`identity.py`) must agree, so a configuration change cannot turn a
+# production data folder into a throw-away one, or the reverse.
 
 
 class ChaosSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The section `chaos` of node.yaml.
+    """The `chaos` section of node.yaml.
 
-    throwaway: this node belongs to a cluster that keeps nothing of worth and is thrown away."""
+    throwaway: whether this node belongs to a disposable test cluster.
+    """
 
     throwaway: bool = False
 
 
 NODE_ID_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
-"""A node id stands in certificates as a common name (at most 64 characters) and a DNS name."""
+"""A node id is used in certificates as the common name (at most 64 characters) and as a DNS name."""
 
 NODE_ID_RULE = "lower-case letters, digits and inner hyphens, at most 63 characters"
 
@@ -52,18 +49,18 @@ _HOST_NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9._-]{0,252})?")
 
 
 class ConfigError(Exception):
-    """The configuration cannot be used. The message names the file and the field; correct it and start again."""
+    """The configuration is invalid. The message names the file and the field."""
 
 
 class Address(NamedTuple):
-    """A host and a port. The host of an IPv6 address is without its brackets."""
+    """A host and a port. An IPv6 host is stored without brackets."""
 
     host: str
     port: int
 
     @property
     def unspecified(self) -> bool:
-        """Whether this is an address to listen on everywhere, which nobody can dial."""
+        """Whether this is a wildcard address such as 0.0.0.0, which clients cannot connect to."""
         try:
             return ipaddress.ip_address(self.host).is_unspecified
         except ValueError:
@@ -71,7 +68,7 @@ class Address(NamedTuple):
 
 
 class TlsFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """PEM files of one TLS identity. Relative paths start at the folder of node.yaml."""
+    """The PEM files of one TLS identity. Relative paths are resolved against the folder of node.yaml."""
 
     cert_file: str
     key_file: str
@@ -79,8 +76,11 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class ApiConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The client port. `advertise` is what clients are asked to dial; empty means `bind`. `certificate_bind`: a second
-    port, which then is the only one that asks clients for certificates."""
+    """The API listener.
+
+    advertise: the address that clients connect to; defaults to `bind`.
+    certificate_bind: an optional second listener. If set, only that listener requests client certificates.
+    """
 
     bind: str
     tls: TlsFiles
@@ -89,7 +89,7 @@ class ApiConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class InitialMember(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One of the nodes that found the cluster. Addresses are host:port."""
+    """A founding member of the cluster. Addresses are host:port."""
 
     node_id: str
     cluster_address: str
@@ -97,7 +97,7 @@ class InitialMember(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The peer-to-peer port. `initial_members`: the same on every founding node, and empty on one that joins later."""
+    """The peer listener. `initial_members` is identical on all founding nodes and empty on nodes that join later."""
 
     bind: str
     tls: TlsFiles
@@ -106,13 +106,13 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class MetricsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The HTTPS port of /metrics and /healthz, with the certificate of the client port."""
+    """The HTTPS listener for /metrics and /healthz. It uses the API listener's certificate."""
 
     bind: str
 
 
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What is logged to stderr, and how."""
+    """The level and format of the log on stderr."""
 
     level: LogLevel = "info"
     format: LogFormat = "json"
@@ -126,16 +126,16 @@ CHECK_INTERVAL_S_MIN, CHECK_INTERVAL_S_MAX = 1.0, 3600.0
 
 
 class SealSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What a node does with its keys when it loses its quorum, and when it is back.
+    """Settings for sealing on quorum loss and for unsealing afterwards.
 
-    quorum_loss_grace: a duration (see `durations`).
-    on_quorum_return: who unseals the node again, and a restarted one: people with shares (manual), an unsealed member
-        (peers) or an unseal provider (auto; then a member too, where share_with_peers says that members do so).
-    share_with_peers: whether this node, unsealed, hands the root key to members that ask; None stands for yes with
-        `peers` and for no otherwise.
-    providers: this node's credentials for each unseal provider, by its name.
-    provider_keys: by the same names, the parameters of those that the leader adds to the cluster by itself.
-    provider_check_interval: a duration, between two checks of a provider.
+    quorum_loss_grace: how long the node stays unsealed without a quorum (see `durations` for the syntax).
+    on_quorum_return: how a sealed or restarted node is unsealed: with key shares (manual), by an unsealed member
+        (peers), or by an auto-unseal provider (auto, which falls back to members if share_with_peers is set).
+    share_with_peers: whether this node sends the root key to members that request it. None means true only with
+        `peers`.
+    providers: this node's credentials for each auto-unseal provider, by name.
+    provider_keys: the parameters of providers that the leader adds to the cluster automatically, by the same names.
+    provider_check_interval: the time between health checks of a provider.
     """
 
     quorum_loss_grace: str | int | float = "15s"
@@ -148,22 +148,22 @@ class SealSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
     @property
     def grace_s(self) -> float:
-        """`quorum_loss_grace` in seconds. Raises ValueError when it is none."""
+        """`quorum_loss_grace` in seconds. Raises ValueError if it is not a duration."""
         return seconds(self.quorum_loss_grace)
 
     @property
     def shares_with_peers(self) -> bool:
-        """Whether the node hands the root key to members that ask."""
+        """Whether the node sends the root key to members that request it."""
         return self.on_quorum_return == "peers" if self.share_with_peers is None else self.share_with_peers
 
     @property
     def asks_peers(self) -> bool:
-        """Whether the node asks members for the root key when it is to be unsealed."""
+        """Whether the node requests the root key from other members to unseal itself."""
         return self.on_quorum_return == "peers" or (self.on_quorum_return == "auto" and self.shares_with_peers)
 
     @property
     def check_interval_s(self) -> float:
-        """`provider_check_interval` in seconds. Raises ValueError when it is none."""
+        """`provider_check_interval` in seconds. Raises ValueError if it is not a duration."""
         return seconds(self.provider_check_interval)
 
 
@@ -179,11 +179,11 @@ GRACE_ELECTION_TIMEOUTS = 3
 
 
 class RaftSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How the node keeps its log, and how it knows that what it reads is current.
+    """Raft settings: log retention, leader leases and the election timeout.
 
-    log_tail: entries kept for members that were away. One that misses more is sent a snapshot of the whole state.
-    leader_lease: whether this node answers reads under a lease while it leads. False has it ask a quorum each time.
-    election_timeout: how long a leader whose connection is open may be silent; see `election_timeout_s`.
+    log_tail: the number of entries retained for lagging members. A member that is further behind receives a snapshot.
+    leader_lease: whether the leader serves reads under a lease. If false, it confirms each read with a quorum.
+    election_timeout: how long a connected leader may be silent before an election; see `election_timeout_s`.
     """
 
     log_tail: int = 5000
@@ -197,7 +197,7 @@ class RaftSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class LeaseSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How this node, while it leads, takes leases back. revocations_per_s: how many it begins a second at most."""
+    """Lease settings. revocations_per_s: the maximum number of revocations that the leader starts per second."""
 
     revocations_per_s: Annotated[int, msgspec.Meta(ge=1, le=100_000)] = 250
 
@@ -214,7 +214,7 @@ class ProxySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A whole node.yaml. Paths are absolute and `advertise` is filled in once `load` has returned it."""
+    """The contents of node.yaml. After `load`, paths are absolute and `advertise` is set."""
 
     node_id: str
     data_dir: str
@@ -230,10 +230,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     log: LogConfig = LogConfig()
     chaos: ChaosSettings = ChaosSettings()
     leases: LeaseSettings = LeaseSettings()
-    max_lease_ttl: str | int | float = "768h"  # where a mount does not say; the leader's counts
+    max_lease_ttl: str | int | float = "768h"  # the default for mounts; the leader's value applies
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
-    hsm: HsmSettings | None = None  # where keys may be that never leave it; see cluster/hsm/
+    hsm: HsmSettings | None = None  # the HSM for non-exportable keys; see cluster/hsm/
     azure: AzurePlaces = AzurePlaces()
     aws: AwsPlaces = AwsPlaces()
 
@@ -245,13 +245,13 @@ def outbound_proxy(config: NodeConfig) -> Proxy | None:
 
 
 def binds(config: NodeConfig) -> dict[str, str]:
-    """Where a node listens, by the names of the fields."""
-    found = {"api.bind": config.api.bind, "cluster.bind": config.cluster.bind}
+    """Return the node's listen addresses by field name."""
+    addresses = {"api.bind": config.api.bind, "cluster.bind": config.cluster.bind}
     if config.api.certificate_bind:
-        found["api.certificate_bind"] = config.api.certificate_bind
+        addresses["api.certificate_bind"] = config.api.certificate_bind
     if config.metrics is not None:
-        found["metrics.bind"] = config.metrics.bind
-    return found
+        addresses["metrics.bind"] = config.metrics.bind
+    return addresses
 
 
 LONGEST_TTL_S_MIN, LONGEST_TTL_S_MAX = 60, 10 * 365 * 86_400
@@ -259,7 +259,7 @@ LONGEST_TTL_S_MIN, LONGEST_TTL_S_MAX = 60, 10 * 365 * 86_400
 
 
 def longest_ttl_s(config: NodeConfig) -> int:
-    """`max_lease_ttl` in seconds. Raises ValueError when it is none."""
+    """Return `max_lease_ttl` in seconds. Raises ValueError if it is not a duration."""
     return int(seconds(config.max_lease_ttl))
 
 
@@ -284,7 +284,7 @@ def raft_timing(config: NodeConfig) -> Timing:
 
 
 def disk_reserve_bytes(config: NodeConfig) -> int | None:
-    """`disk_reserve` in bytes; None for auto. Raises ValueError when it is neither."""
+    """Return `disk_reserve` in bytes, or None for auto. Raises ValueError if it is invalid."""
     return None if config.disk_reserve == "auto" else size(str(config.disk_reserve))
 
 

@@ -1,5 +1,8 @@
-"""Reads node.yaml. A misspelt field that is silently ignored is a setting that silently is not in force:
-unknown fields and duplicate keys are refused, and every error names the file and the path of the field."""
+"""Parses and validates node.yaml.
+
+Unknown fields and duplicate keys are rejected, so that a misspelt setting is never silently ignored. Every error names
+the file and the field.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,7 @@ from holdfast.server.config import (
 from holdfast.server.snapshots import snapshot_config
 
 CONFIG_BYTES_MAX = 1024 * 1024
-"""The largest node.yaml, in bytes."""
+"""The maximum size of node.yaml in bytes."""
 
 
 _CHOICES = {
@@ -57,10 +60,7 @@ _CHOICES = {
 
 
 def load(path: Path) -> NodeConfig:
-    """Read and check the form of a node.yaml.
-
-    Raises ConfigError for a file that cannot be read, is not YAML, or whose fields are not as they must be.
-    """
+    """Read and validate a node.yaml. Raises ConfigError if it is unreadable, is not YAML or has invalid fields."""
     try:
         if path.stat().st_size > CONFIG_BYTES_MAX:
             raise ConfigError(f"{path}: larger than {CONFIG_BYTES_MAX} bytes, so it is not a node configuration")
@@ -73,8 +73,7 @@ def load(path: Path) -> NodeConfig:
 
 
 def parse(text: str, path: Path) -> NodeConfig:
-    """Parse the text of a node.yaml, or of one of Vault's files. `path` names it in errors and is where relative paths
-    start."""
+    """Parse a node.yaml or a Vault configuration. `path` appears in errors and is the base for relative paths."""
     document: Any
     try:
         if path.suffix == ".hcl" or (path.suffix == ".json" and vault_config.is_vaults(text)):
@@ -95,7 +94,7 @@ def parse(text: str, path: Path) -> NodeConfig:
 
 
 class _StrictLoader(yaml.SafeLoader):
-    """The safe loader, refusing a key that is given twice in one mapping."""
+    """A safe YAML loader that rejects duplicate keys in a mapping."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:  # noqa: FBT001
         seen: set[Hashable] = set()
@@ -122,7 +121,7 @@ _FIELD = re.compile(r"^Object (?:missing required|contains unknown) field `([^`]
 
 
 def _validation_problem(message: str) -> str:
-    """msgspec's message with the field's path in front, as an operator would write it: `api.tls.cert_file: ...`."""
+    """Rewrite a msgspec error to begin with the field's path, as in `api.tls.cert_file: ...`."""
     at = _AT.search(message)
     path = at.group(2).lstrip(".") if at else ""
     problem = _AT.sub("", message)
@@ -135,7 +134,7 @@ def _validation_problem(message: str) -> str:
 
 
 def _complete(config: NodeConfig, path: Path) -> NodeConfig:
-    """Fill in what follows from other fields, and check what holds between them."""
+    """Fill in derived defaults, resolve paths and validate constraints between fields."""
     folder = path.resolve().parent
     api = msgspec.structs.replace(
         config.api, advertise=config.api.advertise or config.api.bind, tls=_absolute(config.api.tls, folder)
@@ -163,7 +162,7 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
 
 
 def _absolute(tls: TlsFiles, folder: Path) -> TlsFiles:
-    """Paths that are empty stay empty, to be refused by name."""
+    """Resolve the paths against `folder`. Empty paths stay empty, so that validation can report them."""
 
     def place(name: str) -> str:
         return str(folder / name) if name else ""
@@ -172,41 +171,41 @@ def _absolute(tls: TlsFiles, folder: Path) -> TlsFiles:
 
 
 def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
-    """(field, problem) of everything that is wrong between or within fields, in the order of the file."""
-    found: list[tuple[str, str]] = []
+    """Return (field, problem) for every validation failure."""
+    problems: list[tuple[str, str]] = []
     if not NODE_ID_PATTERN.fullmatch(config.node_id):
-        found.append(("node_id", NODE_ID_RULE))
+        problems.append(("node_id", NODE_ID_RULE))
     if not 1 <= len(config.cluster_name) <= 64 or not config.cluster_name.isprintable():
-        found.append(("cluster_name", "must be 1 to 64 printable characters"))
+        problems.append(("cluster_name", "must be 1 to 64 printable characters"))
     if not given.data_dir:
-        found.append(("data_dir", "must not be empty"))
+        problems.append(("data_dir", "must not be empty"))
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
-        found += [(f"{section}.tls.{name}", "must not be empty") for name, value in _items(tls) if not value]
-    found += _seal_problems(config.seal)
-    found += snapshot_config.problems(config.snapshots)
+        problems += [(f"{section}.tls.{name}", "must not be empty") for name, value in _items(tls) if not value]
+    problems += _seal_problems(config.seal)
+    problems += snapshot_config.problems(config.snapshots)
     if config.hsm is not None:
-        found += [(f"hsm.{field}", text) for field, text in provider_credentials.problems(config.hsm)]
+        problems += [(f"hsm.{field}", text) for field, text in provider_credentials.problems(config.hsm)]
         if not config.hsm.token:
-            found.append(("hsm.token", "must not be empty"))
+            problems.append(("hsm.token", "must not be empty"))
     try:
         disk_reserve_bytes(config)
     except ValueError as error:
-        found.append(("disk_reserve", f"{error}, or auto"))
+        problems.append(("disk_reserve", f"{error}, or auto"))
     try:
         if not LONGEST_TTL_S_MIN <= longest_ttl_s(config) <= LONGEST_TTL_S_MAX:
-            found.append(("max_lease_ttl", "must be from 1m to 87600h"))
+            problems.append(("max_lease_ttl", "must be from 1m to 87600h"))
     except ValueError as error:
-        found.append(("max_lease_ttl", str(error)))
+        problems.append(("max_lease_ttl", str(error)))
     try:
         outbound_proxy(config)
     except ValueError as error:
-        found.append(("outbound_proxy", str(error)))
+        problems.append(("outbound_proxy", str(error)))
     if not LOG_TAIL_MIN <= config.raft.log_tail <= LOG_TAIL_MAX:
-        found.append(("raft.log_tail", f"must be from {LOG_TAIL_MIN} to {LOG_TAIL_MAX} entries"))
-    if all(field != "seal.quorum_loss_grace" for field, _ in found):
-        found += [("raft.election_timeout", problem) for problem in _election_timeout_problems(config)]
-    found += _address_problems(config)
-    return found + _member_problems(config)
+        problems.append(("raft.log_tail", f"must be from {LOG_TAIL_MIN} to {LOG_TAIL_MAX} entries"))
+    if all(field != "seal.quorum_loss_grace" for field, _ in problems):
+        problems += [("raft.election_timeout", problem) for problem in _election_timeout_problems(config)]
+    problems += _address_problems(config)
+    return problems + _member_problems(config)
 
 
 def _election_timeout_problems(config: NodeConfig) -> list[str]:
@@ -223,36 +222,36 @@ def _election_timeout_problems(config: NodeConfig) -> list[str]:
 
 
 def _seal_problems(seal: SealSettings) -> list[tuple[str, str]]:
-    found: list[tuple[str, str]] = []
+    problems: list[tuple[str, str]] = []
     try:
         if not GRACE_S_MIN <= seal.grace_s <= GRACE_S_MAX:
-            found.append(
+            problems.append(
                 ("seal.quorum_loss_grace", "must be from 1s to 24h; to disable sealing, set seal_on_quorum_loss: false")
             )
     except ValueError as error:
-        found.append(("seal.quorum_loss_grace", str(error)))
+        problems.append(("seal.quorum_loss_grace", str(error)))
     try:
         if not CHECK_INTERVAL_S_MIN <= seal.check_interval_s <= CHECK_INTERVAL_S_MAX:
-            found.append(("seal.provider_check_interval", "must be from 1s to 1h"))
+            problems.append(("seal.provider_check_interval", "must be from 1s to 1h"))
     except ValueError as error:
-        found.append(("seal.provider_check_interval", str(error)))
+        problems.append(("seal.provider_check_interval", str(error)))
     if seal.on_quorum_return == "auto" and not seal.providers:
         problem = "auto needs this node's credentials for an unseal provider: add the provider to seal.providers"
-        found.append(("seal.on_quorum_return", problem))
-    found += [
+        problems.append(("seal.on_quorum_return", problem))
+    problems += [
         (f"seal.provider_keys.{name}", "needs this node's credentials: add the provider to seal.providers too")
         for name in seal.provider_keys
         if name not in seal.providers
     ]
     for name, entry in seal.providers.items():
         if not NAME_PATTERN.fullmatch(name):
-            found.append(("seal.providers", f"a provider's name is {NAME_RULE}"))
-        found += [(f"seal.providers.{name}.{field}", text) for field, text in provider_credentials.problems(entry)]
-    return found
+            problems.append(("seal.providers", f"a provider's name is {NAME_RULE}"))
+        problems += [(f"seal.providers.{name}.{field}", text) for field, text in provider_credentials.problems(entry)]
+    return problems
 
 
 def _address_problems(config: NodeConfig) -> list[tuple[str, str]]:
-    found: list[tuple[str, str]] = []
+    problems: list[tuple[str, str]] = []
     listening = [*binds(config).items()]
     dialled = [("api.advertise", config.api.advertise), ("cluster.advertise", config.cluster.advertise)]
     for index, member in enumerate(config.cluster.initial_members):
@@ -266,48 +265,48 @@ def _address_problems(config: NodeConfig) -> list[tuple[str, str]]:
         try:
             address = parse_address(text)
         except ValueError as error:
-            found.append((field, str(error)))
+            problems.append((field, str(error)))
             continue
         if (field, text) in dialled and address.unspecified:
-            found.append(
+            problems.append(
                 (field, f"'{text}' cannot be dialled; use the address at which other machines reach this node")
             )
         elif (field, text) in listening:
             if text in seen:
-                found.append((field, f"'{text}' is already the address of {seen[text]}"))
+                problems.append((field, f"'{text}' is already the address of {seen[text]}"))
             seen[text] = field
-    return found
+    return problems
 
 
 def _member_problems(config: NodeConfig) -> list[tuple[str, str]]:
-    found: list[tuple[str, str]] = []
+    problems: list[tuple[str, str]] = []
     members = config.cluster.initial_members
     if not members:
-        return found
+        return problems
     seen: set[str] = set()
     for index, member in enumerate(members):
         where = f"cluster.initial_members[{index}]"
         if not NODE_ID_PATTERN.fullmatch(member.node_id):
-            found.append((f"{where}.node_id", NODE_ID_RULE))
+            problems.append((f"{where}.node_id", NODE_ID_RULE))
         for value in (member.node_id, member.cluster_address, member.api_address):
             if value in seen:
-                found.append((where, f"'{value}' is given twice"))
+                problems.append((where, f"'{value}' is given twice"))
             seen.add(value)
     own = next((m for m in members if m.node_id == config.node_id), None)
     if own is None:
-        found.append(
+        problems.append(
             (
                 "cluster.initial_members",
                 f"does not list this node, '{config.node_id}'; leave it empty on a node that joins",
             )
         )
     elif own.cluster_address != config.cluster.advertise:
-        shown = f"gives this node as {own.cluster_address}, cluster.advertise as {config.cluster.advertise}"
-        found.append(("cluster.initial_members", shown))
+        problem = f"gives this node as {own.cluster_address}, cluster.advertise as {config.cluster.advertise}"
+        problems.append(("cluster.initial_members", problem))
     elif own.api_address != config.api.advertise:
-        shown = f"gives this node as {own.api_address}, api.advertise as {config.api.advertise}"
-        found.append(("cluster.initial_members", shown))
-    return found
+        problem = f"gives this node as {own.api_address}, api.advertise as {config.api.advertise}"
+        problems.append(("cluster.initial_members", problem))
+    return problems
 
 
 def _items(tls: TlsFiles) -> list[tuple[str, str]]:

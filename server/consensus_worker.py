@@ -1,9 +1,9 @@
-"""A node's consensus and nothing above it, controlled over stdin: for the benchmark runner.
+"""Runs only a node's consensus layer, controlled over stdin, for the benchmark runner.
 
-`python -m holdfast.server.consensus_worker --config node.yaml` opens the journal, the state and the peer port as a node
-does and takes part in the cluster; there is no gRPC, no seal and no key. Each line of stdin is one order in JSON, each
-line of stdout its answer; the end of stdin ends the process. The load runs in the event loop of the consensus module,
-where a node's front end runs too. What it writes is random bytes.
+`python -m holdfast.server.consensus_worker --config node.yaml` opens the journal, the state and the peer port and joins
+the cluster, without gRPC, a seal or keys. Each line of stdin is a JSON command, and each line of stdout is its
+response. The process exits at the end of stdin. The load consists of random bytes and runs in the consensus event loop,
+as a real node's gateways do.
 """
 
 from __future__ import annotations
@@ -44,17 +44,18 @@ TIMEOUT_S = 5.0
 
 PROBE_PAUSE_S = 0.001
 VALUES = 64
-"""How many different values are written; random, so that nothing compresses."""
+"""The number of distinct values written. They are random, so they do not compress."""
 
 
 class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """do: status, cpu, write, read, probe, or events.
-    at_once: operations under way at the same time.
-    operations, seconds: the run ends with whichever is reached first; 0 for no limit.
-    keys: how many different keys are written.
-    front_s: CPU time spent before each operation, as by a front end, so that they do not all come in one turn of the
-        loop.
-    gone: the node whose successor a probe is about.
+    """A command from the benchmark runner.
+
+    do: status, cpu, write, read, probe or events.
+    at_once: the number of concurrent operations.
+    operations, seconds: the run stops at whichever limit is reached first; 0 means no limit.
+    keys: the number of distinct keys written.
+    front_s: CPU time spent before each operation to simulate a gateway, which spreads operations over loop iterations.
+    gone: for a probe, the id of the failed leader.
     """
 
     do: str
@@ -68,8 +69,7 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Worker:
-    """The running consensus module and the load that is put on it. Times are of CLOCK_MONOTONIC, in seconds, which
-    all processes of a machine share."""
+    """Generates load on a running Raft node. Times are CLOCK_MONOTONIC seconds, comparable between processes."""
 
     def __init__(self, raft: RaftNode, events: list[tuple[float, str]]) -> None:
         self._raft = raft
@@ -77,7 +77,7 @@ class Worker:
         self._count = 0
 
     async def obey(self, order: Order) -> dict[str, Any]:
-        """Do one thing and report how it went."""
+        """Execute one command and return its result."""
         if order.do == "status":
             return msgspec.to_builtins(self._raft.status(), str_keys=True)  # type: ignore[no-any-return]
         if order.do == "cpu":
@@ -94,13 +94,13 @@ class Worker:
         raise ValueError(f"no such order: {order.do}")
 
     async def _write(self, number: int, value: bytes) -> None:
-        # Values of different sizes have keys of their own, so that a state stays as large as it was made.
+        # Each value size has its own keys, so that later writes do not shrink a preloaded state.
         key = KeyClass.SHARED.value + frame(len(value).to_bytes(4, "big") + number.to_bytes(20, "big"))
         outcome = await self._raft.propose(Batch(puts=(Put(key, value),)), timeout_s=TIMEOUT_S)
         assert isinstance(outcome, Applied)
 
     async def _load(self, order: Order, work: Callable[[int], Awaitable[object]]) -> dict[str, Any]:
-        """`at_once` loops, each with one operation under way. samples: (ended at, latency) of each that succeeded."""
+        """Run `at_once` sequential loops concurrently. `samples` has (end time, latency) of each success."""
         samples: list[tuple[float, float]] = []
         failures = 0
         left = order.operations or sys.maxsize
@@ -126,8 +126,7 @@ class Worker:
         return {"samples": samples, "failures": failures, "wall_s": time.monotonic() - began}
 
     async def _probe(self, seconds: float, gone: str) -> float | None:
-        """When this node first acknowledged a write; None when another succeeded the node that is gone, or nobody did
-        within `seconds`."""
+        """Return when this node first acknowledged a write; None if another became leader or `seconds` passed."""
         value = secrets.token_bytes(64)
         until = time.monotonic() + seconds
         while time.monotonic() < until:
@@ -150,7 +149,7 @@ async def _front(seconds: float) -> None:
 
 
 async def run(config: NodeConfig) -> int:
-    """Take part and obey until stdin ends. Returns the process's exit code."""
+    """Join the cluster and execute commands until stdin closes. Return the exit code."""
     events = _remember_events()
     with contextlib.ExitStack() as held:
         data = Path(config.data_dir)
@@ -196,7 +195,7 @@ async def run(config: NodeConfig) -> int:
 
 
 def _remember_events() -> list[tuple[float, str]]:
-    """Of snapshots: (seconds, event), for the runner to know when one was under way. All else goes to stderr."""
+    """Configure logging to stderr, and return a list that collects (time, event) for snapshot events."""
     events: list[tuple[float, str]] = []
 
     def remember(_logger: object, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
@@ -227,7 +226,7 @@ def _answer(answer: dict[str, Any]) -> None:
 @click.command()
 @click.option("--config", type=click.Path(dir_okay=False, path_type=Path), required=True, help="A node.yaml.")
 def main(config: Path) -> None:
-    """Run the consensus of one node for a benchmark. Nobody else has a use for it."""
+    """Run one node's consensus layer. For benchmarks only."""
     harden()
     sys.exit(run_loop(run(load(config))))
 

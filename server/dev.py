@@ -1,5 +1,6 @@
-"""`holdfastd dev`: a cluster of one node in a folder that is gone afterwards. Real in everything but its lifetime: TLS
-with fresh certificates, the real consensus and stores, and an initialisation through the client port.
+"""`holdfastd dev`: a one-node cluster in a temporary folder.
+
+It uses TLS with new certificates, the real consensus and storage layers, and is initialized through the API port.
 """
 
 from __future__ import annotations
@@ -48,8 +49,9 @@ INIT_TIMEOUT_S = 30.0
 RETRY_S = 0.05
 
 PORTS = range(10_000, 12_000)
-"""Where free ports are looked for: below those that systems give to outgoing connections, which could take one before
-the node does."""
+"""The range searched for free ports. It is below the ephemeral range, so outgoing connections cannot take a chosen port
+before the node binds it.
+"""
 
 _BANNER = """
   WARNING: this is a development node. It is initialised with one share and unsealed, its root token is below, and
@@ -75,10 +77,12 @@ async def run_dev(
     root_token_id: str = "",
     listen_address: str = "",
 ) -> int:
-    """Run the development node until Ctrl-C. Returns the exit code. `echo` prints to the one who started it.
+    """Run the development node until Ctrl-C, and return the exit code.
 
-    root_token_id: the root token, in place of a random one. listen_address: host:port for clients, else `port` on
-    loopback, else a free one there."""
+    echo: prints a message to the user.
+    root_token_id: the root token to use instead of a random one.
+    listen_address: the API address, host:port. Defaults to `port`, or a free port, on loopback.
+    """
     with _vanishing_folder() as folder:
         try:
             bind = parse_address(listen_address) if listen_address else Address(LOOPBACK, port or 0)
@@ -99,7 +103,7 @@ async def run_dev(
 
 @contextmanager
 def _vanishing_folder() -> Iterator[Path]:
-    """A 0700 folder, in memory where the system has /dev/shm, removed at the end."""
+    """Create a temporary folder with mode 0700, in /dev/shm if available, and remove it on exit."""
     shared_memory = "/dev/shm"  # noqa: S108 - mkdtemp makes the name, and the folder is 0700
     parent = shared_memory if os.access(shared_memory, os.W_OK | os.X_OK) else None
     folder = Path(tempfile.mkdtemp(prefix="holdfast-dev-", dir=parent))
@@ -156,52 +160,56 @@ def _free(bind: Address) -> bool:
 
 
 def _free_ports(count: int) -> list[int]:
-    found: list[int] = []
+    ports: list[int] = []
     with ExitStack() as stack:
-        while len(found) < count:
+        while len(ports) < count:
             sock = stack.enter_context(socket.socket())
-            with suppress(OSError):  # taken: draw again
+            with suppress(OSError):  # in use: try another port
                 sock.bind((LOOPBACK, secrets.choice(PORTS)))
-                found.append(int(sock.getsockname()[1]))
-    return found
+                ports.append(int(sock.getsockname()[1]))
+    return ports
 
 
 async def _introduce(config: NodeConfig, echo: Callable[[str], None], root_token_id: str) -> None:
-    """Initialise and unseal the node through its client port, and show how to reach it."""
+    """Initialize and unseal the node through its API port, and print the connection details."""
     ca_file = config.api.tls.ca_file
     credentials = grpc.ssl_channel_credentials(Path(ca_file).read_bytes())  # noqa: ASYNC240 - once, at the start
     async with grpc.aio.secure_channel(config.api.advertise, credentials) as channel:
         stub: SysServiceAsyncStub = SysServiceStub(channel)
-        made = await _initialize(stub)
-        await stub.Unseal(sys_pb2.UnsealRequest(share=made.shares[0]), timeout=INIT_TIMEOUT_S)
+        initialized = await _initialize(stub)
+        await stub.Unseal(sys_pb2.UnsealRequest(share=initialized.shares[0]), timeout=INIT_TIMEOUT_S)
         while not await _active(stub):  # noqa: ASYNC110 - what changes is on the other side of the wire
             await asyncio.sleep(RETRY_S)
-        token = await _replace_root(channel, made.root_token, root_token_id) if root_token_id else made.root_token
+        token = (
+            await _replace_root(channel, initialized.root_token, root_token_id)
+            if root_token_id
+            else initialized.root_token
+        )
     echo(_BANNER.format(address=config.api.advertise, ca_file=ca_file, root_token=token))
 
 
 async def _replace_root(channel: grpc.aio.Channel, made: str, chosen: str) -> str:
-    """Make the root token that was asked for, and end the random one."""
+    """Create the requested root token and revoke the generated one."""
     stub: LogicalServiceAsyncStub = LogicalServiceStub(channel)
-    asked = {"auth/token/create-orphan": {"id": chosen, "policies": ["root"]}, "auth/token/revoke-self": {}}
-    for path, data in asked.items():
-        order = logical_pb2.ExecuteRequest(
+    requests = {"auth/token/create-orphan": {"id": chosen, "policies": ["root"]}, "auth/token/revoke-self": {}}
+    for path, data in requests.items():
+        request = logical_pb2.ExecuteRequest(
             operation=logical_pb2.OPERATION_WRITE, path=path, data=json.dumps(data).encode()
         )
         try:
-            await stub.Execute(order, metadata=(("x-holdfast-token", made),), timeout=INIT_TIMEOUT_S)
+            await stub.Execute(request, metadata=(("x-holdfast-token", made),), timeout=INIT_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             raise ConfigError(f"cannot set the requested root token: {error.details()}") from None
     return chosen
 
 
 async def _initialize(stub: SysServiceAsyncStub) -> sys_pb2.InitResponse:
-    """Init, once the node listens and leads."""
-    order = sys_pb2.InitRequest(secret_shares=1, secret_threshold=1)
+    """Initialize the cluster, retrying until the node is listening and is the leader."""
+    request = sys_pb2.InitRequest(secret_shares=1, secret_threshold=1)
     async with asyncio.timeout(INIT_TIMEOUT_S):
         while True:
             try:
-                return await stub.Init(order, wait_for_ready=True)
+                return await stub.Init(request, wait_for_ready=True)
             except grpc.aio.AioRpcError as error:
                 if error.code() is not grpc.StatusCode.UNAVAILABLE:
                     raise

@@ -1,8 +1,9 @@
-"""The disks of a node: whether its data folder is still there, and whether there is room above the reserve.
+"""Monitors a node's disks: that the data folder still exists, and that free space is above the reserve.
 
-Equal disks fill together, and a node whose disk is full ends. So a leader refuses to store more while it is below the
-reserve itself, or so many voters are that the others are no majority. What is left is for deletions, votes and entries
-under way. Followers take what their leader sends, and tell it with their acknowledgements that they are low.
+Disks of equal size fill up together, and a node exits when its disk is full. The leader therefore rejects writes while
+it is below the reserve, or while the voters above the reserve are not a majority. The reserve is left for deletions,
+votes and in-flight entries. Followers always accept the leader's entries and report low space in their
+acknowledgements.
 """
 
 from __future__ import annotations
@@ -19,15 +20,17 @@ from holdfast.proto.errors import HoldfastError, NoSpace
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.process import DataFolder
 
-# What a node makes of the room on its disks, and a leader of its members'. Pure: what was found is passed in.
-
 BACK = 1.1
-"""Room is back when there is so much more than the reserve, so that a node does not change its mind each second."""
+"""Hysteresis: free space must reach this multiple of the reserve before the node stops reporting low space."""
 
 
 class DiskRoom:
-    """low: whether this node is below its reserve. room_bytes: what is free above it on the fullest of its disks;
-    negative below it. low_members: who reported to this node, which leads, that they are below theirs."""
+    """The free-space state of this node and, on the leader, of the other members. Performs no I/O.
+
+    low: whether this node is below its reserve.
+    room_bytes: the free space above the reserve on the fullest disk; negative below the reserve.
+    low_members: the members that reported to this leader that they are below their reserve.
+    """
 
     def __init__(self, node_id: str = "this node") -> None:
         self._node_id = node_id
@@ -36,19 +39,18 @@ class DiskRoom:
         self.low_members: frozenset[str] = frozenset()
 
     def update(self, room_bytes: int, reserve_bytes: int) -> bool:
-        """This node has looked. Returns whether `low` changed."""
+        """Record a measurement. Return whether `low` changed."""
         before, self.room_bytes = self.low, room_bytes
         self.low = room_bytes < (reserve_bytes * (BACK - 1) if before else 0)
         return self.low != before
 
     def check_here(self) -> None:
-        """Raises NoSpace when this node is below its reserve."""
+        """Raise NoSpace if this node is below its reserve."""
         if self.low:
             raise NoSpace(_no_space([self._node_id]))
 
     def check(self, voters: Collection[str]) -> None:
-        """On the leader: raises NoSpace when the cluster is to store nothing more, because this node is below its
-        reserve, or so many voters are that the others are no majority."""
+        """On the leader, raise NoSpace if this node is below its reserve, or at least half of the voters are."""
         self.check_here()
         low = sorted(self.low_members.intersection(voters))
         if low and 2 * len(low) >= len(voters):
@@ -63,18 +65,22 @@ def _no_space(low: Collection[str]) -> str:
 
 
 LOOK_S, LOOK_NEAR_S = 1.0, 0.1
-"""How often a node looks, in seconds, and how often while less than the reserve is free above it: in a second, clients
-can write hundreds of megabytes."""
+"""Seconds between checks: normally, and when the space above the reserve is smaller than the reserve. Clients can write
+hundreds of megabytes per second.
+"""
 
 RESERVE_BYTES, RESERVE_SHARE = 256 * 1024 * 1024, 0.25
-"""The reserve of a node that is configured with none: so much, and at most this share of the disk."""
+"""The default reserve: this many bytes, but at most this fraction of the disk."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 class DiskWatch:
-    """reserve_bytes: None for what fits the disk. folders: where else this node writes. `step` is for a LeaderLoop that
-    runs on every node."""
+    """Checks the disks periodically. `step` runs in a LeaderLoop on every node.
+
+    reserve_bytes: None selects a default from the disk size.
+    folders: returns the other folders that this node writes to.
+    """
 
     def __init__(
         self,
@@ -94,12 +100,13 @@ class DiskWatch:
 
     @property
     def room_bytes(self) -> int:
-        """See DiskRoom."""
+        """The free space above the reserve on the fullest disk; negative below the reserve."""
         return self._room.room_bytes
 
     async def step(self) -> float:
-        """Look at the disks and, while this node leads, at what the others say of theirs. Raises StorageFailed when the
-        data folder has gone."""
+        """Check the local disks and, on the leader, the members' reports. Raises StorageFailed if the data folder is
+        gone.
+        """
         room_bytes, reserve_bytes, folder = await asyncio.to_thread(self._look, list(self._folders()))
         changed = self._room.update(room_bytes, reserve_bytes)
         low = self._room.low
@@ -118,34 +125,36 @@ class DiskWatch:
         return LOOK_S if low or room_bytes >= reserve_bytes else LOOK_NEAR_S
 
     def check_here(self) -> None:
-        """Raises NoSpace when this node is below its reserve."""
+        """Raise NoSpace if this node is below its reserve."""
         self._room.check_here()
 
     def check(self) -> None:
-        """On the leader: raises NoSpace when the cluster is to store nothing more."""
+        """On the leader, raise NoSpace if the cluster must reject writes."""
         self._room.check_here()
         self._room.low_members = self._consensus.low_on_room()
         if self._room.low_members:
             self._room.check([peer.member.node_id for peer in self._consensus.status().peers if peer.member.voter])
 
     def _look(self, folders: list[Path]) -> tuple[int, int, Path]:
-        """The least room above the reserve, that reserve, and the folder that has it."""
+        """Return (free space above the reserve, reserve, folder) for the fullest disk."""
         self._data.check()
-        found = []
+        measurements = []
         for folder in (self._data.path, *folders):
             try:
                 disk = os.statvfs(folder)
             except FileNotFoundError:
-                continue  # an audit file's folder that is not there yet
+                continue  # an audit file's folder that does not exist yet
             reserve = self._reserve_bytes
             if reserve is None:
                 reserve = min(RESERVE_BYTES, int(disk.f_blocks * disk.f_frsize * RESERVE_SHARE))
-            found.append((disk.f_bavail * disk.f_frsize - reserve, reserve, folder))
-        return min(found)
+            measurements.append((disk.f_bavail * disk.f_frsize - reserve, reserve, folder))
+        return min(measurements)
 
     async def _lead(self, *, still_low: bool) -> None:
-        """Note who is low, and hand leadership to one that is not. Not at the first look: equal disks fill within the
-        same second."""
+        """Record which members are low on space, and transfer leadership to one that is not.
+
+        The transfer waits for the second check, because disks of equal size fill up within the same second.
+        """
         self._room.low_members = self._consensus.low_on_room()
         if not self._room.low:
             self._handed_on = False

@@ -1,4 +1,4 @@
-"""How a node's coroutine becomes a process: uvloop, and an end that cannot hang."""
+"""Runs a node's main coroutine on uvloop, and exits without hanging after a fatal error."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from holdfast.server.exits import EXIT_FATAL
 
 
 def run_loop(work: Coroutine[Any, Any, int]) -> int:
-    """Run `work` on a fresh uvloop and return its exit code.
+    """Run `work` on a new uvloop and return its exit code.
 
-    After a fatal error the process ends here and now: threads that wait for a failed disk would keep it alive.
+    After a fatal error, exit immediately: threads blocked on a failed disk would otherwise keep the process alive.
     """
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         code = runner.run(work)

@@ -1,7 +1,7 @@
 """Exit codes of `holdfastd`."""
 
 EXIT_ERROR = 1
-"""It could not start: the configuration, a port or a file; or it was called wrongly. The message says which."""
+"""The node could not start because of its configuration, a port, a file or a usage error."""
 
 EXIT_FATAL = 70
-"""The node's state became doubtful and it stopped itself (EX_SOFTWARE of sysexits.h). Look before you restart it."""
+"""The node stopped because its state may be inconsistent (EX_SOFTWARE in sysexits.h). Investigate before restarting."""

@@ -1,6 +1,6 @@
-"""Requests that must run on the leader, taken there from the node that received them, and their answers.
+"""Forwards requests to the leader and returns its responses.
 
-The envelope is msgpack; the JSON members travel inside it as JSON bytes, because msgpack's integers stop at 64 bits.
+The envelope is msgpack. Request data is embedded as JSON bytes, because msgpack integers are limited to 64 bits.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from holdfast.storage.decoding import MALFORMED
 
 CORE_REQUEST = "core.request"
 CORE_ACTION = "core.action"
-"""An action goes by a name of its own, so that a node of an older build refuses it as a call that it does not serve."""
+"""Actions use a separate call name, so that an older node rejects them as unimplemented."""
 
 ANSWER_MARGIN_S = 0.5
-"""How much longer the asking node waits than the answering one works, so that the answer, not the clock, decides."""
+"""Extra time that the caller waits beyond the callee's timeout, so that it receives the callee's result."""
 
 
 class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What is as by default is left out, so that a node of an older build reads what it can do."""
+    """A request on the wire. Default values are omitted, so that older nodes can decode requests that they support."""
 
     operation: Operation
     path: str
@@ -53,17 +53,17 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 _AS_IT_IS = tuple(name for name in _ForwardedRequest.__struct_fields__ if name != "data")
-"""The members that a request has under the same names."""
+"""The fields that are copied unchanged between Request and the envelope."""
 
 
 def encode_request(request: Request) -> bytes:
-    """A request as it travels between nodes."""
-    as_it_is = {name: getattr(request, name) for name in _AS_IT_IS}
-    return msgspec.msgpack.encode(_ForwardedRequest(data=dumps(request.data).encode(), **as_it_is))
+    """Encode a request for forwarding."""
+    fields = {name: getattr(request, name) for name in _AS_IT_IS}
+    return msgspec.msgpack.encode(_ForwardedRequest(data=dumps(request.data).encode(), **fields))
 
 
 def decode_request(payload: bytes, *, forwarded_by: str) -> Request:
-    """The request that a member sent. `forwarded_by` is the member's id from its certificate."""
+    """Decode a forwarded request. `forwarded_by` is the sender's node id, taken from its certificate."""
     try:
         envelope = msgspec.msgpack.decode(payload, type=_ForwardedRequest)
         data = dict(loads(envelope.data))
@@ -73,7 +73,7 @@ def decode_request(payload: bytes, *, forwarded_by: str) -> Request:
 
 
 def decode_response(payload: bytes) -> Response:
-    """The response that a member sent."""
+    """Decode the response to a forwarded request."""
     try:
         return response_codec.decode(payload)
     except response_codec.UnknownForm:
@@ -81,14 +81,14 @@ def decode_response(payload: bytes) -> Response:
 
 
 class PeerForwarder:
-    """Core's way to the leader."""
+    """Forwards the core's requests to the leader over the peer port."""
 
     def __init__(self, calls: PeerCalls, metrics: Metrics) -> None:
         self._calls = calls
         self._metrics = metrics
 
     async def forward(self, leader_id: str, request: Request, *, action: bool = False) -> Response:
-        """Have the leader handle a request. Raises what it raised, Unavailable or OutcomeUnknown."""
+        """Send a request to the leader. Raises the leader's error, Unavailable or OutcomeUnknown."""
         outcome = "ERROR"
         try:
             response = await (self._act if action else self._request)(leader_id, request)
@@ -108,7 +108,7 @@ class PeerForwarder:
     async def _act(self, leader_id: str, request: Request) -> Response:
         try:
             return await self._request(leader_id, request, CORE_ACTION)
-        except Unimplemented:  # by a leader of the release, which knows no actions
+        except Unimplemented:  # a 0.1.0 leader does not implement actions
             name = released_actions.CALLS.get(request.path)
             if name is None:
                 raise
@@ -120,10 +120,10 @@ class PeerForwarder:
 
 
 async def call_member(calls: PeerCalls, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
-    """Call a member that is to answer within `timeout_s` by itself. Raises what it raised.
+    """Call a member that enforces `timeout_s` itself, and re-raise its errors.
 
-    Its Fatal is not ours: that member stops, this one goes on, and whether the call took effect is not known. Nor is it
-    after an internal error, which is of no class but the tree's own: it may have come after the effect.
+    A remote Fatal stops only that member, so it becomes OutcomeUnknown here. So does an internal error (a plain
+    HoldfastError), which may have occurred after the call took effect.
     """
     try:
         return await calls.call(node_id, name, payload, timeout_s=timeout_s + ANSWER_MARGIN_S)
@@ -138,7 +138,7 @@ async def call_member(calls: PeerCalls, node_id: str, name: str, payload: bytes,
 def serve_forwarded(
     calls: PeerCalls, handle: Callable[[Request], Awaitable[Response]], on_fatal: Callable[[Fatal], None]
 ) -> None:
-    """Answer the requests that other members forward here."""
+    """Register the handlers for requests that other members forward to this node."""
 
     async def answer(caller: str, payload: bytes) -> bytes:
         decode = partial(decode_request, payload, forwarded_by=caller)

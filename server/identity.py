@@ -1,8 +1,7 @@
-"""Whose data folder it is: a small file in it that says which node's, and whether it may be used at all.
+"""The identity file in the data folder, which records the owning node and whether the folder may be used.
 
-A folder that is started under another node's name would vote twice, once under each. And a node that was given up when
-its cluster was recovered from a lost quorum must not come back (`left_behind`), whether or not anybody is there to
-tell it again.
+Starting a folder under another node id would let it vote twice. A node that was excluded by a quorum recovery
+(`left_behind`) must not rejoin, even if no other node is reachable to reject it.
 """
 
 from __future__ import annotations
@@ -22,8 +21,11 @@ FORMAT = 1
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """left_behind: empty, or the lineage (in hexadecimal) that the cluster went on with, without this node.
-    throwaway: whether the folder was made for a throw-away cluster (see `throwaway.py`)."""
+    """The contents of the identity file.
+
+    left_behind: the lineage (hexadecimal) with which the cluster continued without this node; otherwise empty.
+    throwaway: whether the folder was created for a throw-away cluster (see `ChaosSettings`).
+    """
 
     format: int = FORMAT
     node_id: str
@@ -33,7 +35,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 def read(data_dir: Path) -> Identity | None:
-    """What the folder says; None when it says nothing. Raises Corruption or StorageFailed."""
+    """Return the folder's identity, or None if it has none. Raises Corruption or StorageFailed."""
     try:
         text = (data_dir / FILE).read_bytes()
     except FileNotFoundError:
@@ -41,16 +43,16 @@ def read(data_dir: Path) -> Identity | None:
     except OSError as error:
         raise _failed(data_dir, error) from error
     try:
-        found = msgspec.json.decode(text, type=Identity)
+        identity = msgspec.json.decode(text, type=Identity)
     except MALFORMED as error:
         raise Corruption(f"{data_dir / FILE} does not decode; rebuild this node from its peers") from error
-    if found.format != FORMAT:
-        raise FailedPrecondition(f"{data_dir / FILE} has format {found.format}; run the version that wrote it")
-    return found
+    if identity.format != FORMAT:
+        raise FailedPrecondition(f"{data_dir / FILE} has format {identity.format}; run the version that wrote it")
+    return identity
 
 
 def write(data_dir: Path, identity: Identity) -> None:
-    """Write it durably: a crash leaves the file as it was or as it is to be. Raises StorageFailed."""
+    """Write the identity file atomically and durably. Raises StorageFailed."""
     temporary = data_dir / f"{FILE}.partial"
     try:
         with temporary.open("wb") as file:
@@ -64,39 +66,40 @@ def write(data_dir: Path, identity: Identity) -> None:
 
 
 def claim(data_dir: Path, *, node_id: str, cluster_name: str, throwaway: bool = False) -> None:
-    """Make a new folder this node's, or see that it is. The caller holds the folder.
+    """Assign a new folder to this node, or verify that an existing one belongs to it. The caller holds the lock.
 
-    Raises ConfigError when it is another node's, when the node was given up in a recovery, and when it belongs to a
-    throw-away cluster and the node does not, or the other way round."""
-    found = read(data_dir)
-    if found is not None and found.node_id != node_id:
+    Raises ConfigError if the folder belongs to another node, if a quorum recovery excluded this node, or if the folder
+    and the configuration disagree about `throwaway`.
+    """
+    stored = read(data_dir)
+    if stored is not None and stored.node_id != node_id:
         raise ConfigError(
-            f"data_dir: {data_dir} is the data folder of {found.node_id}, and this node is {node_id}: use this"
+            f"data_dir: {data_dir} is the data folder of {stored.node_id}, and this node is {node_id}: use this"
             " node's own folder, or an empty folder for a node that joins"
         )
-    if found is not None and found.left_behind:
+    if stored is not None and stored.left_behind:
         raise ConfigError(
             f"data_dir: the cluster was recovered from a lost quorum without {node_id}, so this node's data is"
             f" no longer part of it. Move {data_dir} away (keep it: it may hold writes that no other node"
             " has), set initial_members: [], start the node, and join it as a new node:"
             " docs/operations/quorum-recovery.md"
         )
-    if found is not None and found.throwaway != throwaway:
-        was = "a throw-away cluster" if found.throwaway else "a permanent cluster"
+    if stored is not None and stored.throwaway != throwaway:
+        was = "a throw-away cluster" if stored.throwaway else "a permanent cluster"
         raise ConfigError(
             f"data_dir: {data_dir} was created for {was}, which contradicts chaos.throwaway: correct"
             " chaos.throwaway, or use another folder"
         )
     wanted = Identity(node_id=node_id, cluster_name=cluster_name, throwaway=throwaway)
-    if found != wanted:
+    if stored != wanted:
         write(data_dir, wanted)
 
 
 def leave_behind(data_dir: Path, lineage: bytes) -> None:
-    """Remember that the cluster went on without this node."""
-    found = read(data_dir)
-    if found is not None:
-        write(data_dir, msgspec.structs.replace(found, left_behind=lineage.hex()))
+    """Record that the cluster was recovered without this node."""
+    stored = read(data_dir)
+    if stored is not None:
+        write(data_dir, msgspec.structs.replace(stored, left_behind=lineage.hex()))
 
 
 def _failed(data_dir: Path, error: OSError) -> StorageFailed:

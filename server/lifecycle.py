@@ -1,4 +1,4 @@
-"""A node's life as a process: started, run until it is asked to stop or meets a fatal error, and ended."""
+"""The lifecycle of a node process: start, run until a stop signal or a fatal error, and shut down."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 async def run(config: NodeConfig, *, config_file: Path | None = None) -> int:
-    """Run a node until it is asked to stop or meets a fatal error. Returns the process's exit code: 0 or 70.
+    """Run a node until a stop signal or a fatal error. Return the exit code, 0 or 70.
 
-    config_file: see Node.
-    Raises ConfigError or HoldfastError when the node cannot start."""
+    `config_file` is passed to Node. Raises ConfigError or HoldfastError if the node cannot start.
+    """
     asyncio.get_running_loop().set_exception_handler(_loop_exception)
     stopping = asyncio.Event()
     undo_signals = on_termination(lambda _: stopping.set())
@@ -48,12 +48,12 @@ async def run(config: NodeConfig, *, config_file: Path | None = None) -> int:
 
 async def _run_to_the_end(node: Node, stopping: asyncio.Event) -> int:
     try:
-        asked = await _until(node.start(), stopping, node.fatal)
+        interrupted = await _until(node.start(), stopping, node.fatal)
     except (ConfigError, HoldfastError) as error:
         if not isinstance(error, Fatal):
             await node.discard()
         raise
-    if not asked:
+    if not interrupted:
         log.info("ready", started_ms=process_age_ms(), version=node.version, sealed=node.sealed)
         settle_garbage_collector()
         await _until(asyncio.Event().wait(), stopping, node.fatal)
@@ -64,18 +64,18 @@ async def _run_to_the_end(node: Node, stopping: asyncio.Event) -> int:
 
 
 def fatal_exit(error: Fatal) -> int:
-    """Say why the process ends, in one line; returns its exit code."""
+    """Log the fatal error and return the exit code."""
     log.critical("fatal error, the node stops", reason=error.reason, message=error.message)
     return EXIT_FATAL
 
 
 async def _until(work: Coroutine[Any, Any, object], stopping: asyncio.Event, fatal: asyncio.Future[Fatal]) -> bool:
-    """Run `work` unless the node is to stop first. Returns whether it is to stop; raises what `work` raised."""
+    """Run `work` until it finishes or the node must stop. Return whether it must stop; re-raise errors."""
     working = asyncio.ensure_future(work)
-    asked = asyncio.ensure_future(stopping.wait())
-    awaited: set[asyncio.Future[Any]] = {working, asked, fatal}
+    stop_requested = asyncio.ensure_future(stopping.wait())
+    awaited: set[asyncio.Future[Any]] = {working, stop_requested, fatal}
     await asyncio.wait(awaited, return_when=asyncio.FIRST_COMPLETED)
-    asked.cancel()
+    stop_requested.cancel()
     if working.done():
         working.result()
         return stopping.is_set() or fatal.done()
@@ -85,5 +85,5 @@ async def _until(work: Coroutine[Any, Any, object], stopping: asyncio.Event, fat
 
 
 def _loop_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """What asyncio found in a task or a callback that nobody waits for."""
+    """Log an exception from a task or callback that nothing awaits."""
     log.error("unexpected exception in the event loop", what=context.get("message"), exc_info=context.get("exception"))

@@ -1,4 +1,4 @@
-"""The limits of a node's own life, and of its metrics port. Those of calls are in gateways/common/limits.py."""
+"""Limits for shutdown and the metrics port. Request limits are in gateways/common/limits.py."""
 
 from __future__ import annotations
 
@@ -7,4 +7,4 @@ HTTP_CONNECTIONS_MAX = 64
 HTTP_TIMEOUT_S = 10.0
 
 TRANSFER_TIMEOUT_S = 3.0
-"""How long a stopping leader tries to hand leadership on."""
+"""How long a stopping leader tries to transfer leadership."""

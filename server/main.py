@@ -1,6 +1,6 @@
-"""`holdfastd`, the node's command: run a node, check its configuration, make certificates, try Holdfast out.
+"""The `holdfastd` command: runs a node, checks its configuration, issues certificates and starts a dev server.
 
-Everything heavy is imported by the command that needs it, so that `--help`, `--version` and errors come at once.
+Each command imports its heavy dependencies lazily, so that `--help`, `--version` and usage errors are fast.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
 
 @cli.group()
 def certs() -> None:
-    """Make the certificates that nodes and clients trust each other by.
+    """Create the cluster CA and the nodes' TLS certificates.
 
     \b
     Example:
@@ -76,9 +76,9 @@ def certs() -> None:
 @click.argument("directory", type=_FOLDER)
 @click.option("--name", default="holdfast", show_default=True, help="The cluster's name, shown in the certificate.")
 def create_ca_command(directory: Path, name: str) -> None:
-    """Make a cluster's certificate authority: DIRECTORY/ca.crt and DIRECTORY/ca.key.
+    """Create the cluster CA: DIRECTORY/ca.crt and DIRECTORY/ca.key.
 
-    Keep ca.key away from the nodes: whoever has it can make itself a member.
+    Keep ca.key away from the nodes: anyone who has it can impersonate a member.
 
     \b
     Example:
@@ -119,11 +119,11 @@ def issue_command(directory: Path, node_id: str, dns: tuple[str, ...], ip: tuple
     "--days", type=click.IntRange(1, 3650), default=None, help="The certificate's validity in days.  [default: 397]"
 )
 def renew_command(directory: Path, node_id: str, days: int | None) -> None:
-    """Issue NODE_ID.crt in DIRECTORY anew, for the same key and names.
+    """Renew NODE_ID.crt in DIRECTORY, with the same key and names.
 
-    Needs ca.crt and ca.key there, not the node's key.
+    DIRECTORY must contain ca.crt and ca.key; the node's key is not needed.
 
-    Put the new file in the place of the node's, and send the node SIGHUP: it needs no restart.
+    Install the new file on the node and send it SIGHUP. No restart is needed.
 
     \b
     Example:
@@ -146,9 +146,9 @@ def renew_command(directory: Path, node_id: str, days: int | None) -> None:
     "--listen-address", default="", metavar="HOST:PORT", help="The API address to listen on, instead of --port."
 )
 def dev(port: int | None, log_level: str, root_token_id: str, listen_address: str) -> None:
-    """Run a one-node cluster to try things out: initialised, unsealed, and gone at Ctrl-C.
+    """Run a one-node development cluster, initialized and unsealed. Ctrl-C deletes it.
 
-    Its data is in memory where the system has /dev/shm, its root token on your screen. Never keep a secret in it.
+    Data is stored in /dev/shm if available, and the root token is printed. Never store real secrets in it.
 
     \b
     Example:
@@ -178,7 +178,7 @@ def dev(port: int | None, log_level: str, root_token_id: str, listen_address: st
 )
 @click.pass_context
 def server(context: click.Context, config: Path | None, token: str, address: str, *, trial: bool) -> None:
-    """Run a node, with Vault's flags. One dash is as good as two.
+    """Run a node, with Vault's flags. Flags accept one or two dashes.
 
     \b
     Examples:
@@ -224,7 +224,7 @@ def _run(config: NodeConfig, file: Path) -> int:
 
 
 def _prepare_process(*, inspectable: bool = False) -> None:
-    # gRPC's C core would write lines of its own to stderr, and hook every fork; it reads these when it is imported.
+    # Stop gRPC's C core from logging to stderr and installing fork handlers. It reads these variables on import.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
     from holdfast.server.process import harden
@@ -233,12 +233,11 @@ def _prepare_process(*, inspectable: bool = False) -> None:
 
 
 def main() -> NoReturn:
-    """The entry point. Exit codes: 0 stopped on request, 1 it could not start or was called wrongly, 70 a fatal
-    error."""
+    """Run the command. Exit codes: 0 after a requested stop, 1 for a startup or usage error, 70 for a fatal error."""
     from holdfast.server.config import ConfigError
 
-    # One dash is as good as two, as for `holdfast`.
-    arguments = [f"-{given}" if re.match("-[a-z]{2}", given) else given for given in sys.argv[1:]]
+    # Accept long options with a single dash, as `holdfast` does.
+    arguments = [f"-{argument}" if re.match("-[a-z]{2}", argument) else argument for argument in sys.argv[1:]]
     try:
         code = cli.main(arguments, prog_name="holdfastd", standalone_mode=False)
         sys.exit(code if isinstance(code, int) else 0)

@@ -1,9 +1,9 @@
-"""What keeps keys out of swap and out of freed memory. Linux and glibc; elsewhere these do less, and say so.
+"""Keeps keys out of swap and out of freed memory. Fully effective only on Linux with glibc.
 
-Python cannot wipe an object. When the node seals itself, what referred to keys is dropped first; then the blocks that
-were freed are handed out again, filled with zeros, and freed again. That reaches what the allocators keep for reuse at
-that moment, on the event loop's thread, which is where keys live. It costs some 150 ms, and several times as much
-under load. The later passes may find the node serving again, so they yield to the event loop between steps.
+Python cannot wipe an object. On sealing, the node drops all references to keys, then reallocates the freed blocks,
+fills them with zeros and frees them again. This covers the blocks that the allocators hold for reuse on the event
+loop's thread, where keys are kept. It takes about 150 ms, and several times longer under load. Later passes may run
+while the node is serving again, so they yield to the event loop between steps.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ SMALL_BLOCKS = 8000
 """How many blocks of each class are overwritten."""
 
 KEY_SIZE_MAX, KEY_BLOCKS = 128, 48_000
-"""As many of the classes that keys are in: a node that has just started has more of them free than of others."""
+"""The size classes that can hold keys get more blocks, because a newly started node has more of them free."""
 
 LARGE_BYTES_MAX = 64 * 1024 * 1024
-"""The most of malloc's free memory that is overwritten."""
+"""The maximum amount of malloc's free memory that is overwritten."""
 
 CACHED_BYTES_MAX = 1032
 """malloc keeps blocks up to this size in caches of each thread (glibc's tcache, seven of each size)."""
@@ -54,11 +54,11 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 def lock_memory(mode: MemoryLock) -> bool:
-    """Keep this process's pages out of swap, those it will get included. Returns whether they are locked.
+    """Lock the process's current and future pages in memory. Return whether they are locked.
 
-    auto: where the system allows it, with a warning where it does not and swap is on. on: raises ConfigError when it
-    does not. Pages are locked as they are first used (MCL_ONFAULT), so address space that is merely reserved costs
-    nothing. Where the limit is not unlimited it is left alone: beyond a limit every later allocation would fail.
+    If locking is not permitted, `on` raises ConfigError, and `auto` logs a warning if swap is enabled. Pages are locked
+    on first use (MCL_ONFAULT), so reserved address space costs nothing. Memory is not locked under a finite limit,
+    because every allocation beyond the limit would fail.
     """
     if mode == "off":
         return False
@@ -74,7 +74,7 @@ def lock_memory(mode: MemoryLock) -> bool:
 
 
 def lock_problem() -> str:
-    """Why this process may not lock its memory; empty when it may."""
+    """Return why this process cannot lock its memory, or an empty string if it can."""
     if sys.platform != "linux":
         return "this system cannot lock a process's memory; set memory_lock: off, and use encrypted swap"
     _, hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)
@@ -100,14 +100,13 @@ def has_lock_capability() -> bool:
 
 
 def swap_is_on() -> bool:
-    """Whether the system has any swap space; yes where that cannot be known."""
+    """Return whether the system has swap space, or True if that cannot be determined."""
     swaps = Path("/proc/swaps")
     return not swaps.exists() or len(swaps.read_text().splitlines()) > 1
 
 
 def overwrite_freed_memory_soon() -> None:
-    """Once what runs now has returned, when the requests that were under way have failed, and when threads have ended
-    what they did with a provider's keys."""
+    """Schedule passes over freed memory: one now, and more after in-flight requests and provider threads end."""
     loop = asyncio.get_running_loop()
     loop.call_soon(overwrite_freed_memory)
     for delay_s in OVERWRITE_DELAYS_S:
@@ -121,13 +120,13 @@ def _run_in_steps(steps: Iterator[None]) -> None:
 
 
 def overwrite_freed_memory() -> None:
-    """See the module. To be called when nothing refers to the keys any more."""
+    """Overwrite freed memory in one blocking pass. Call this after all references to the keys are dropped."""
     for _ in _overwrite_steps():
         pass
 
 
 def _overwrite_steps() -> Iterator[None]:
-    gc.collect()  # what finished requests left in reference cycles may hold keys' neighbours: values, tokens
+    gc.collect()  # reference cycles left by finished requests may hold secret values and tokens
     overhead = sys.getsizeof(b"")
     for size in range(overhead + 1, SMALL_BYTES_MAX + 1, 16):
         yield
@@ -144,11 +143,11 @@ def _overwrite_steps() -> Iterator[None]:
         while held:
             held.pop()
             yield
-        libc.malloc_trim(0)  # gives whole free pages back: the kernel hands them out zeroed
+        libc.malloc_trim(0)  # returns free pages to the kernel, which zeroes them before reuse
 
 
 def _overwrite_cached_blocks(libc: ctypes.CDLL) -> None:
-    """What libraries freed: malloc's own caches of small blocks are last in, first out. (calloc passes them by.)"""
+    """Overwrite blocks that C libraries freed into malloc's LIFO thread caches, which calloc bypasses."""
     libc.malloc.restype = ctypes.c_void_p
     for size in range(24, CACHED_BYTES_MAX + 1, 16):
         blocks = [libc.malloc(size) for _ in range(_CACHED_BLOCKS)]
@@ -170,6 +169,6 @@ class _MallInfo(ctypes.Structure):
 
 
 def _free_bytes(libc: ctypes.CDLL) -> int:
-    """How much malloc keeps for reuse."""
+    """Return the number of free bytes that malloc holds for reuse."""
     libc.mallinfo2.restype = _MallInfo
     return int(libc.mallinfo2().fordblks)

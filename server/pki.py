@@ -1,7 +1,7 @@
-"""The cluster's certificates: one CA, one certificate a node. Files in, files out; nothing here talks to a node.
+"""Creates the cluster CA and node certificates as files, without contacting a node.
 
-A node is known by the common name of its certificate (its node id), wherever its address is. The subject alternative
-names serve clients, which verify the address they dialled. Profile: RFC 5280 as OpenSSL's strict mode reads it.
+Peers identify a node by the common name of its certificate (its node id), regardless of its address. Clients verify the
+subject alternative names. Certificates follow RFC 5280 as enforced by OpenSSL's strict mode.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ NODE_DAYS = 397
 """Default validity of a node's certificate."""
 
 BACKDATE = timedelta(hours=1)
-"""How far before now a certificate starts to be valid, so that a peer whose clock is behind accepts it."""
+"""How far a certificate is backdated, so that a peer whose clock is behind accepts it."""
 
 _NAME_LENGTH_MAX = 64  # ub-common-name, RFC 5280 appendix A.1
 _NODE_ID = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
@@ -49,10 +49,10 @@ class IssuedFiles:
 
 
 def create_ca(directory: Path, name: str, *, now: datetime | None = None) -> IssuedFiles:
-    """Make the cluster CA: `ca.crt` and `ca.key` in `directory`, which is created with mode 0700 when it is missing.
+    """Create the cluster CA as `ca.crt` and `ca.key` in `directory`, which is created with mode 0700 if missing.
 
-    `name` is 1 to 64 characters and shows as "<name> CA". `now` replaces the wall clock. Raises AlreadyExists when
-    there is a CA (it is never overwritten: every node's certificate hangs on it), InvalidArgument, FailedPrecondition.
+    The common name is "<name> CA", at most 64 characters. `now` overrides the wall clock. Raises InvalidArgument,
+    FailedPrecondition, or AlreadyExists: a CA is never overwritten, because every node certificate depends on it.
     """
     common_name = f"{name} CA"
     if not name.strip() or not name.isprintable() or len(common_name) > _NAME_LENGTH_MAX:
@@ -82,12 +82,13 @@ def issue_node(
     *,
     now: datetime | None = None,
 ) -> IssuedFiles:
-    """Issue a node's certificate with the CA in `directory`: `<node_id>.crt` and `<node_id>.key` beside it.
+    """Issue a node certificate with the CA in `directory`, and write `<node_id>.crt` and `<node_id>.key` there.
 
     node_id: a DNS label (lower-case letters, digits, hyphens; at most 63 characters), other than "ca".
-    dns_names, ip_addresses: what clients dial; the node id is always among the names.
-    days: validity, 1 or more; cut off at the CA's own end.
-    Raises AlreadyExists when the node has files there, InvalidArgument, FailedPrecondition when there is no usable CA.
+    dns_names, ip_addresses: the hosts that clients connect to. The node id is always included.
+    days: the validity, at least 1; capped at the CA's expiry.
+
+    Raises AlreadyExists if the node's files exist, InvalidArgument, or FailedPrecondition if there is no usable CA.
     """
     _check_node(node_id, days)
     _alternative_names(node_id, dns_names, ip_addresses)
@@ -101,7 +102,7 @@ def issue_node(
 
 
 def issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
-    """Whether an authority has signed a certificate itself."""
+    """Return whether `authority` directly signed the certificate."""
     try:
         certificate.verify_directly_issued_by(authority)
     except (ValueError, TypeError, InvalidSignature):
@@ -110,10 +111,11 @@ def issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> boo
 
 
 def renew_node(directory: Path, node_id: str, days: int = NODE_DAYS, *, now: datetime | None = None) -> IssuedFiles:
-    """Issue a node's certificate anew, for the same key and names, in place of `<node_id>.crt`: whoever reads the two
-    files at any moment finds a pair that belongs together.
+    """Reissue `<node_id>.crt` for the same key and names. The certificate and key files match at every moment.
 
-    Raises FailedPrecondition when there is no certificate to renew or no usable CA, InvalidArgument as `issue_node`."""
+    Raises FailedPrecondition if there is no certificate to renew or no usable CA, and InvalidArgument like
+    `issue_node`.
+    """
     _check_node(node_id, days)
     cert_file = directory / f"{node_id}.crt"
     try:
@@ -144,7 +146,7 @@ def renew_node(directory: Path, node_id: str, days: int = NODE_DAYS, *, now: dat
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:
-    """A node's private key: P-256."""
+    """Generate a P-256 private key."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
@@ -167,7 +169,7 @@ class Authority:
 
     @classmethod
     def load(cls, certificate_pem: bytes, key_pem: bytes, where: str) -> Authority:
-        """Raises FailedPrecondition, naming `where`, for anything but a CA's certificate and its unencrypted key."""
+        """Load a certificate and its unencrypted key. Raises FailedPrecondition, naming `where`, if invalid."""
         try:
             certificate = x509.load_pem_x509_certificate(certificate_pem)
             key = serialization.load_pem_private_key(key_pem, password=None)
@@ -179,7 +181,7 @@ class Authority:
 
     @property
     def is_ca(self) -> bool:
-        """Whether the certificate says that it may sign others."""
+        """Whether the certificate's basic constraints mark it as a CA."""
         try:
             return self.certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
         except x509.ExtensionNotFound:
@@ -195,7 +197,9 @@ class Authority:
         days: int,
         now: datetime,
     ) -> x509.Certificate:
-        """A node's certificate; see `issue_node`. Raises InvalidArgument, and FailedPrecondition when the CA ended."""
+        """Sign a node certificate; see `issue_node`. Raises InvalidArgument, or FailedPrecondition if the CA has
+        expired.
+        """
         _check_node(node_id, days)
         names = _alternative_names(node_id, dns_names, ip_addresses)
         ca_certificate = self.certificate
@@ -277,7 +281,7 @@ def _load_ca(directory: Path) -> Authority:
 
 
 def _files(directory: Path, stem: str) -> IssuedFiles:
-    """The two paths, once the folder is fit to hold a private key and neither file exists."""
+    """Return the certificate and key paths, after checking that the folder is private and neither file exists."""
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         mode = directory.stat().st_mode
@@ -299,23 +303,23 @@ def _write(files: IssuedFiles, certificate: x509.Certificate, key: ec.EllipticCu
     try:
         write_new(files.cert_file, certificate.public_bytes(pem), mode=0o644)
     except BaseException:
-        files.key_file.unlink()  # a key without its certificate would only be in the way of the next attempt
+        files.key_file.unlink()  # a key without its certificate would block the next attempt
         raise
     return files
 
 
 def write_new(path: Path, content: bytes, *, mode: int) -> None:
-    """Write a file that appears whole, synced and with its final mode, or not at all; never over another."""
+    """Create a file atomically and durably, with its final mode. Never overwrites an existing file."""
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
     try:
         descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)
         try:
             with open(descriptor, "wb") as file:
-                os.fchmod(file.fileno(), mode)  # whatever the umask is
+                os.fchmod(file.fileno(), mode)  # regardless of the umask
                 file.write(content)
                 file.flush()
                 os.fsync(file.fileno())
-            os.link(temporary, path)  # unlike rename, refuses to replace
+            os.link(temporary, path)  # unlike rename, fails if the path exists
         finally:
             with contextlib.suppress(FileNotFoundError):
                 temporary.unlink()

@@ -1,7 +1,7 @@
-"""The engines that a node can mount: those that it brings, one line each, and those that its configuration names.
+"""The engines that a node can mount: the built-in ones and the plug-ins listed in its configuration.
 
-An engine of somebody else's runs inside the node's process, with everything that the node can reach: the file of the
-configuration is the only place that it can be named in, and no request loads any.
+A plug-in runs in the node's process with the node's full access. It can therefore be loaded only from the configuration
+file, never by a request.
 """
 
 from __future__ import annotations
@@ -69,35 +69,36 @@ ENGINES: tuple[Callable[[], Engine], ...] = (
     GithubMethod,
     KerberosMethod,
 )
-"""The registry of secret engines and auth methods: a new one is a line here."""
+"""The built-in secrets engines and auth methods. Register a new one here."""
 
 PLUGINS_MAX = 64
-"""How many the configuration may name."""
+"""The maximum number of configured plug-ins."""
 
 _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 
 
 def load(names: Sequence[str], hsm: Hsm | None = None) -> Sequence[Plugin]:
-    """All plug-ins: the node's own, then those of `names`, each "module:attribute" of something that gives an engine
-    when it is called without arguments (a class, say) or is one. hsm: where keys may be that never leave it.
+    """Return the built-in engines followed by the configured plug-ins. Raises ConfigError for the field "plugins[n]".
 
-    Raises ConfigError with the field "plugins[n]" and what to do."""
-    found = [Plugin(engine=make(hsm) if make in (TransitEngine, PkiEngine) else make()) for make in ENGINES]
+    names: "module:attribute" of an engine, or of a callable without arguments that returns one.
+    hsm: the HSM for non-exportable keys, if configured.
+    """
+    loaded = [Plugin(engine=make(hsm) if make in (TransitEngine, PkiEngine) else make()) for make in ENGINES]
     if len(names) > PLUGINS_MAX:
         raise ConfigError(f"plugins: at most {PLUGINS_MAX} may be configured")
     for index, name in enumerate(names):
         where = f"plugins[{index}]: {name!r}"
         plugin = _load(name, where)
-        taken = next((p for p in found if (p.kind, p.type) == (plugin.kind, plugin.type)), None)
+        taken = next((p for p in loaded if (p.kind, p.type) == (plugin.kind, plugin.type)), None)
         if taken is not None:
-            whose = "a built-in engine" if taken.builtin else f"the plug-in {taken.origin!r}"
-            raise ConfigError(f"{where}: the type {plugin.type!r} is already used by {whose}: choose another type")
-        found.append(plugin)
-    return found
+            owner = "a built-in engine" if taken.builtin else f"the plug-in {taken.origin!r}"
+            raise ConfigError(f"{where}: the type {plugin.type!r} is already used by {owner}: choose another type")
+        loaded.append(plugin)
+    return loaded
 
 
 def served(plugins: Sequence[Plugin], kind: str) -> Mapping[str, Engine]:
-    """The engines of a kind, by type."""
+    """Return the engines of one kind ("secret" or "auth"), by type."""
     return {plugin.type: plugin.engine for plugin in plugins if plugin.kind == kind}
 
 
@@ -108,16 +109,16 @@ def _load(name: str, where: str) -> Plugin:
     try:
         module = importlib.import_module(module_name)
     except Exception as error:
-        # Anything may come out of another author's module: whoever wrote the configuration needs the whole of it.
+        # Third-party code can raise anything, and the operator needs the full message.
         raise ConfigError(
             f"{where}: the module cannot be imported ({type(error).__name__}: {error}): install it for the Python that"
             " runs this node"
         ) from error
-    found = getattr(module, attribute, None)
-    if found is None:
+    factory = getattr(module, attribute, None)
+    if factory is None:
         raise ConfigError(f"{where}: the module has no {attribute!r}")
     try:
-        engine = found if not isinstance(found, type) and _is_engine(found) else found()
+        engine = factory if not isinstance(factory, type) and _is_engine(factory) else factory()
         _check(engine)
     except Exception as error:
         raise ConfigError(f"{where}: cannot create the engine ({type(error).__name__}: {error})") from error

@@ -1,6 +1,6 @@
-"""What is checked of a configuration before a node starts: that the files it names can serve their purpose.
+"""Checks, before a node starts, that the files in its configuration are usable.
 
-A node that starts with an unreadable key or another node's certificate fails later and less clearly.
+Otherwise an unreadable key or another node's certificate would fail later, with a less clear error.
 """
 
 from __future__ import annotations
@@ -20,10 +20,7 @@ from holdfast.server.pki import issued_by
 
 
 def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
-    """Check the files, the data folder and the plug-ins that `config` names. `file` is its own name, for errors.
-
-    Raises ConfigError naming the field at fault.
-    """
+    """Check the certificates, the data folder and the plug-ins. Raises ConfigError that names `file` and the field."""
     check_certificates(config, file=file, now=now)
     _check_data_dir(Path(config.data_dir), f"{file}: data_dir")
     try:
@@ -41,7 +38,7 @@ def check_certificates(config: NodeConfig, *, file: Path, now: datetime) -> None
             _check_signed(tls, prefix, certificate)
         common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         names = [str(name.value) for name in common_names]
-        # Peers know each other by this name; the client port is verified by host name and may have another certificate.
+        # Peers identify a node by this name. Clients verify the host name, so the API certificate may differ.
         if section == "cluster" and names != [config.node_id]:
             raise ConfigError(
                 f"{prefix}.cert_file: issued to {', '.join(names) or 'nobody'}, but node_id is {config.node_id}; "
@@ -75,7 +72,7 @@ def _check_tls(tls: TlsFiles, prefix: str, now: datetime) -> x509.Certificate:
 
 
 def _check_signed(tls: TlsFiles, prefix: str, certificate: x509.Certificate) -> None:
-    """A certificate that stands alone, without a chain, must have been signed by the CA itself."""
+    """Check that a certificate without intermediates is signed directly by the CA."""
     if len(x509.load_pem_x509_certificates(_read(tls.cert_file, f"{prefix}.cert_file"))) > 1:
         return
     authorities = x509.load_pem_x509_certificates(_read(tls.ca_file, f"{prefix}.ca_file"))
@@ -84,7 +81,7 @@ def _check_signed(tls: TlsFiles, prefix: str, certificate: x509.Certificate) -> 
 
 
 def _certificate(name: str, field: str) -> x509.Certificate:
-    """The first certificate of a PEM file."""
+    """Return the first certificate in a PEM file."""
     try:
         return x509.load_pem_x509_certificates(_read(name, field))[0]
     except ValueError as error:
@@ -99,7 +96,7 @@ def _read(name: str, field: str) -> bytes:
 
 
 def _check_data_dir(folder: Path, field: str) -> None:
-    """An existing folder must be ours alone; a missing one must be possible to make."""
+    """Check that the data folder is writable, or can be created."""
     if folder.exists():
         if not folder.is_dir():
             raise ConfigError(f"{field}: {folder} is not a folder")

@@ -1,5 +1,7 @@
-"""Tokens of several parts that people copy from one machine to another: a prefix that says what it is, and the
-base64url of the parts in msgpack with 4 bytes of SHA-256 over them."""
+"""The printable form of structured tokens that operators copy between machines.
+
+It is a type prefix followed by the base64url of the msgpack fields and a 4-byte SHA-256 checksum.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +21,16 @@ T = TypeVar("T")
 
 
 def encode(prefix: str, token: msgspec.Struct) -> str:
-    """The line."""
+    """Return the token's printable form."""
     body = msgspec.msgpack.encode(token)
     return prefix + base64.urlsafe_b64encode(body + _check(body)).decode().rstrip("=")
 
 
 def decode(line: str, prefix: str, kind: type[T], *, chars_max: int, what: str, field: str) -> T:
-    """The token in a line. what: its name, and field: where it was given, for errors. Raises InvalidArgument when it is
-    not as it was printed; never quotes it."""
+    """Parse a printed token. Raises InvalidArgument, without quoting the token, if it is malformed.
+
+    what, field: the token's name and the parameter's name, for error messages.
+    """
     if not line.startswith(prefix) or len(line) > chars_max:
         raise InvalidArgument(f"not a valid {what}: it must begin with {prefix}", field=field)
     encoded = line.removeprefix(prefix)

@@ -1,4 +1,4 @@
-"""What a node does to its own process: keep its memory off the disk, its files private, its data folder its own."""
+"""Process setup: hardening, garbage collector tuning, signal handlers and the data folder lock."""
 
 from __future__ import annotations
 
@@ -21,15 +21,16 @@ _PR_SET_DUMPABLE = 4  # linux/prctl.h
 
 
 FILES_MAX = 65_536
-"""How many open files the process asks for, where it is allowed that many."""
+"""The open file limit that the process requests, if the hard limit allows it."""
 
 
 def harden(*, inspectable: bool = False) -> None:
-    """Files this process makes are its user's alone, and its memory, which holds keys, is never dumped to disk. It may
-    open as many files as the system lets it: at the usual 1,024, a crowd of clients would leave none for the stores.
+    """Make new files private, disable core dumps, and raise the open file limit.
 
-    Making a process undumpable also keeps other processes of the user from attaching to it. inspectable: leave it out,
-    for a node of a throw-away cluster, into which the chaos harness looks.
+    With the usual limit of 1,024, client connections could leave no descriptors for storage. On Linux the process also
+    becomes non-dumpable, which stops other processes of the same user from attaching to it.
+
+    inspectable: stay dumpable, so that the chaos harness can inspect a node of a throw-away cluster.
     """
     os.umask(0o077)
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
@@ -42,14 +43,14 @@ def harden(*, inspectable: bool = False) -> None:
 
 
 def settle_garbage_collector() -> None:
-    """After the start: what lives as long as the process is never looked at again, and passes are rarer."""
+    """After startup, exclude existing objects from garbage collection and make collections less frequent."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(20_000, 20, 50)
 
 
 def process_age_ms() -> int:
-    """Milliseconds since the kernel started this process; 0 where /proc does not say."""
+    """Return the milliseconds since the process started, or 0 if /proc is unavailable."""
     try:
         started_ticks = int(Path("/proc/self/stat").read_text().rpartition(")")[2].split()[19])
         uptime_s = float(Path("/proc/uptime").read_text().split()[0])
@@ -59,7 +60,10 @@ def process_age_ms() -> int:
 
 
 def on_termination(stop: Callable[[str], None]) -> Callable[[], None]:
-    """Call `stop` with the signal's name at SIGTERM or SIGINT; returns what undoes it. For the main thread's loop."""
+    """Call `stop` with the signal's name on SIGTERM or SIGINT. Return a function that removes the handlers.
+
+    Must be called from the main thread's event loop.
+    """
     loop = asyncio.get_running_loop()
     numbers = (signal.SIGTERM, signal.SIGINT)
     for number in numbers:
@@ -73,7 +77,7 @@ def on_termination(stop: Callable[[str], None]) -> Callable[[], None]:
 
 
 def on_hangup(reload: Callable[[], None]) -> Callable[[], None]:
-    """Call `reload` at SIGHUP; returns what undoes it. For the main thread's loop."""
+    """Call `reload` on SIGHUP. Return a function that removes the handler. Main thread only."""
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGHUP, reload)
 
@@ -84,7 +88,7 @@ def on_hangup(reload: Callable[[], None]) -> Callable[[], None]:
 
 
 class DataFolder:
-    """A node's data folder, 0700, held by one process at a time."""
+    """A context manager that creates a node's data folder with mode 0700 and locks it exclusively."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -107,7 +111,7 @@ class DataFolder:
         return self
 
     def check(self) -> None:
-        """Raises StorageFailed unless the folder is still the one that was locked."""
+        """Raise StorageFailed if the folder was removed or replaced since it was locked."""
         assert self._held is not None, "it is locked first"
         self._held.check()
 

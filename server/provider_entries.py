@@ -1,7 +1,7 @@
-"""This node's credentials for the unseal providers, as node.yaml has them at the moment.
+"""This node's credentials for the auto-unseal providers, and automatic enrolment of configured providers.
 
-A provider is added while the cluster runs, and a node that is unsealed must not be restarted to learn of it. So this
-section of node.yaml is read again when the file has changed; everything else holds from the start of the process.
+A provider can be added while the cluster runs, and that must not require a restart. The `seal.providers` section is
+therefore reloaded when node.yaml changes. Other settings are read only at startup.
 """
 
 from __future__ import annotations
@@ -17,14 +17,12 @@ from holdfast.cluster.seal.providers.wraps import ProviderWraps, Spec
 from holdfast.server.config import ConfigError, SealSettings
 from holdfast.server.config_file import load
 
-# Wraps the root key under the unseal providers whose keys the configuration names, so that nobody has to add them.
-
 REST_S = 10.0
 _TIMEOUT_S = 30.0
 
 
 class ProviderEnrolment:
-    """A step of the leader's; see LeaderLoop."""
+    """A LeaderLoop job that wraps the root key with each provider in `seal.provider_keys`."""
 
     def __init__(self, settings: SealSettings, consensus: Consensus, wraps: ProviderWraps) -> None:
         self._keys: Mapping[str, Mapping[str, str]] = settings.provider_keys
@@ -33,8 +31,10 @@ class ProviderEnrolment:
         self._wraps = wraps
 
     async def step(self) -> float:
-        """Add what the cluster has not. Raises Sealed while this node has no keys, and FailedPrecondition when a
-        provider does not open what it has sealed."""
+        """Add the providers that the cluster lacks.
+
+        Raises Sealed, or FailedPrecondition if a provider cannot decrypt what it encrypted.
+        """
         if self._consensus.leads():
             stored = await self._wraps.stored()
             for priority, (name, parameters) in enumerate(self._keys.items(), 1):
@@ -48,9 +48,13 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class ProviderEntries:
-    """entries: as they were at the start. file: the node.yaml that they came from; None when there is none to reread.
+    """Looks up provider credentials, and reloads them when node.yaml changes.
 
-    A file that cannot be used any more is reported in the log, and the entries stay as they were."""
+    If the changed file is invalid, the error is logged and the current credentials remain in use.
+
+    entries: the credentials at startup.
+    file: the node.yaml to reload, or None.
+    """
 
     def __init__(self, entries: Mapping[str, Credentials], file: Path | None) -> None:
         self._entries = entries
@@ -58,7 +62,7 @@ class ProviderEntries:
         self._seen = self._stamp()
 
     def __call__(self, name: str) -> Credentials | None:
-        """The entry of a provider; None when there is none."""
+        """Return a provider's credentials, or None."""
         stamp = self._stamp()
         if self._file is not None and stamp not in (self._seen, None):
             self._seen = stamp
@@ -72,7 +76,7 @@ class ProviderEntries:
         if self._file is None:
             return None
         try:
-            found = self._file.stat()
+            status = self._file.stat()
         except OSError:
             return None
-        return found.st_mtime_ns, found.st_size, found.st_ino
+        return status.st_mtime_ns, status.st_size, status.st_ino

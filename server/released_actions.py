@@ -1,5 +1,6 @@
-"""The two actions that an upgrade needs of every node, in the form in which nodes of the release 4d218e3 ask each other
-for them: listing the members, and handing leadership on. So nodes of both versions can be asked, whoever leads. Pure.
+"""Translates two actions to and from the peer calls of release 0.1.0: listing the members, and step-down.
+
+A rolling upgrade needs both to work on every node, whichever version the leader runs.
 """
 
 from __future__ import annotations
@@ -15,11 +16,11 @@ from holdfast.storage.decoding import MALFORMED
 _MEMBERS, _STEP_DOWN = "sys/storage/raft/configuration", "sys/step-down"
 
 CALLS = {_MEMBERS: "raft.list-peers", _STEP_DOWN: "sys.step-down"}
-"""The name of the call for each path."""
+"""The 0.1.0 peer call name for each path."""
 
 
 def order(request: Request) -> bytes:
-    """A request for one of the paths, for a leader of the release."""
+    """Encode a request for a 0.1.0 leader."""
     credentials = {
         "token": request.token,
         "call_id": request.id,
@@ -30,7 +31,7 @@ def order(request: Request) -> bytes:
 
 
 def ordered(path: str, payload: bytes, *, forwarded_by: str) -> Request:
-    """The request that a follower of the release sent."""
+    """Decode a request from a 0.1.0 follower."""
     try:
         sent = msgspec.msgpack.decode(payload, type=dict[str, dict[str, Any]])["credentials"]
         return Request(
@@ -49,7 +50,7 @@ def ordered(path: str, payload: bytes, *, forwarded_by: str) -> Request:
 
 
 def answer(path: str, response: Response) -> bytes:
-    """An answer for a follower of the release."""
+    """Encode a response for a 0.1.0 follower."""
     data = dict(response.data or {})
     if path == _MEMBERS:
         config = data.pop("config")
@@ -58,7 +59,7 @@ def answer(path: str, response: Response) -> bytes:
 
 
 def answered(path: str, reply: bytes) -> Response:
-    """The answer of a leader of the release."""
+    """Decode a response from a 0.1.0 leader."""
     try:
         data = msgspec.msgpack.decode(reply, type=dict[str, Any])
         if path == _MEMBERS:

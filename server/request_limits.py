@@ -1,4 +1,4 @@
-"""What may refuse requests to a node's core, wired to its metrics and its audit: quotas and network rules."""
+"""Connects rate limits, lease quotas and network rules to the node's metrics and audit log."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from holdfast.storage.barrier import Barrier
 
 
 def rate_limiter(metrics: Metrics, runtime: Runtime) -> RateLimiter:
-    """The rate limits of a node."""
+    """Create the node's rate limiter."""
     return RateLimiter(runtime=runtime, on_refused=metrics.rate_limit_refused)
 
 
 def lease_quotas(
     consensus: Consensus, barrier: Callable[[], Barrier], metrics: Metrics, runtime: Runtime
 ) -> LeaseQuotas:
-    """The lease quotas of a node. barrier: the open barrier; raises Sealed."""
+    """Create the node's lease quotas. barrier: returns the unsealed barrier, or raises Sealed."""
     return LeaseQuotas(consensus, barrier=barrier, runtime=runtime, on_refused=metrics.lease_quota_refused)
 
 
 def network_guard(metrics: Metrics, event: Callable[..., None], runtime: Runtime) -> NetworkGuard:
-    """The network rules of a node. event: audits what the node does by itself."""
+    """Create the node's network rule enforcement. event: records an audit event."""
     guard = NetworkGuard(runtime=runtime, on_refused=metrics.network_rule_refused, event=event)
     metrics.watch_break_glass(lambda: guard.open_until)
     return guard

@@ -1,4 +1,4 @@
-"""The unseal providers and the cluster's keys as a scrape sees them. Labels are names that operators gave."""
+"""Prometheus collectors for the cluster's keys and the auto-unseal providers. Labels are operator-chosen names."""
 
 from __future__ import annotations
 
@@ -11,11 +11,9 @@ from holdfast.cluster.seal.key_manager import KeyManager
 from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.health import ProviderStatus
 
-# The cluster's keys as a scrape of the leader sees them. Other nodes, and a sealed one, show nothing of it.
-
 
 class KeyCollector(Collector):
-    """Read off the keeper at each scrape."""
+    """Collects key metrics at each scrape. Only an unsealed leader reports the key terms and re-encryption."""
 
     def __init__(self, keeper: KeyManager) -> None:
         self._keeper = keeper
@@ -37,18 +35,22 @@ class KeyCollector(Collector):
             ),
         ]
         if seen.reencryption is not None:
-            at = seen.reencryption
+            progress = seen.reencryption
             gauges += [
                 (
                     "reencryption_under_way",
                     "1 while data is being re-encrypted under the active key term.",
-                    not at.finished_ms,
+                    not progress.finished_ms,
                 ),
-                ("reencryption_scanned_records", "Records that the latest re-encryption pass has scanned.", at.scanned),
+                (
+                    "reencryption_scanned_records",
+                    "Records that the latest re-encryption pass has scanned.",
+                    progress.scanned,
+                ),
                 (
                     "reencryption_rewritten_records",
                     "Records that the latest re-encryption pass has rewritten.",
-                    at.rewritten,
+                    progress.rewritten,
                 ),
             ]
         for name, text, number in gauges:
@@ -59,7 +61,7 @@ _LABELS = ["name", "type"]
 
 
 class SealProviderCollector(Collector):
-    """Read off the node at each scrape. A provider that was not asked yet has no health."""
+    """Collects provider metrics at each scrape. A provider that was never checked has no health sample."""
 
     def __init__(self, statuses: Callable[[], Sequence[ProviderStatus]]) -> None:
         self._statuses = statuses

@@ -1,4 +1,4 @@
-"""What surrounds a node's seal: the watch over its quorum, the unseal providers, and the hand-over of the root key."""
+"""Assembles the components around a node's seal: the quorum guard, auto-unseal and root key transfer."""
 
 from __future__ import annotations
 
@@ -28,14 +28,12 @@ from holdfast.storage.barrier import Barrier
 
 
 class Sealing:
-    """The seal of one node, as its configuration wants it.
+    """The seal components of one node. `wraps` and `providers` are public, for `sys/seal-provider`.
 
-    event: takes the name and the members of an audit event.
-    trusts: see KeySender.
-    config_file: where the settings came from.
-    memory: see ProviderProcesses.
-
-    Public: `wraps` and `providers`, for the service that changes and shows them.
+    event: records an audit event, given its name and fields.
+    trusts: returns whether a member may receive the root key.
+    config_file: the node.yaml from which provider credentials are reloaded.
+    memory: passed to ProviderProcesses.
     """
 
     def __init__(
@@ -123,7 +121,7 @@ class Sealing:
         )
 
     def start(self) -> None:
-        """Watch, and ask for the key where that is configured. Call once, when the seal was loaded."""
+        """Start the guards, the background jobs and automatic unsealing. Call once, after the seal is loaded."""
         self._guard.start()
         self._removal.start()
         self.providers.start()
@@ -132,7 +130,7 @@ class Sealing:
         self._receiver.start()
 
     async def stop(self) -> None:
-        """Watch and ask no more. May be called again, and without `start`."""
+        """Stop all components. Idempotent, and safe without `start`."""
         await self._receiver.stop()
         await self._enrolment.stop()
         await self._keys.stop()
@@ -142,16 +140,15 @@ class Sealing:
 
     @property
     def barrier(self) -> Barrier:
-        """See QuorumGuard."""
         return self._guard.barrier
 
     def check(self) -> None:
-        """See QuorumGuard."""
         self._guard.check()
 
     async def recover_root_key(self, name: str) -> bytes:
-        """The root key, opened anew by an unseal provider. Raises NotFound, and FailedPrecondition when the provider
-        does not open it now."""
+        """Decrypt the root key with an auto-unseal provider. Raises NotFound, or FailedPrecondition if decryption
+        fails.
+        """
         record = (await self.wraps.stored()).find(name)
         if record is None:
             raise NotFound("there is no such seal provider: `holdfast operator seal-provider list` shows them")
@@ -161,5 +158,5 @@ class Sealing:
             raise FailedPrecondition(f"the seal provider cannot decrypt the root key: {error.message}") from None
 
     async def unseal_members(self) -> Sequence[Result]:
-        """See KeySender."""
+        """Send the root key to the other members, and return the result for each."""
         return await self._giver.unseal_members()

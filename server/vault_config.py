@@ -1,7 +1,7 @@
-"""A configuration file of Vault (HCL or JSON) as the node.yaml that means the same. Pure.
+"""Translates a Vault configuration file (HCL or JSON) into the equivalent node.yaml document.
 
-Whatever has no counterpart is refused, all of it at once, each with what to write instead: a setting that is ignored is
-one that is not in force.
+Unsupported settings are rejected instead of being silently ignored. All of them are reported together, each with its
+replacement.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _INSTEAD: Mapping[str, str] = {
     "telemetry": "metrics are scraped at sys/metrics: leave out all but prometheus_retention_time and disable_hostname",
     "ui": "Holdfast has no web interface: leave it out",
 }
-"""What to write instead of a setting, by its block and name."""
+"""Advice for each unsupported setting, by block and name."""
 
 _TOP = (
     *("api_addr", "cluster_addr", "cluster_name", "max_lease_ttl", "default_lease_ttl"),
@@ -56,7 +56,7 @@ _SEALS: Mapping[str, Mapping[str, str]] = {
     "transit": {"address": "address", "key_name": "key", "mount_path": "mount", "namespace": "namespace"},
     "pkcs11": {"token_label": "token", "key_label": "key"},
 }
-"""The settings of a seal that say which key it is, and their names here."""
+"""For each seal type, the Vault settings that identify the key, mapped to Holdfast's names."""
 
 _CREDENTIALS: Mapping[str, Mapping[str, str]] = {
     "awskms": {},
@@ -68,7 +68,7 @@ _CREDENTIALS: Mapping[str, Mapping[str, str]] = {
 
 
 class Unusable(Exception):
-    """What is wrong with the file: one line for each setting."""
+    """The file cannot be translated. The message has one line per problem."""
 
 
 class _Block(NamedTuple):
@@ -79,7 +79,7 @@ class _Block(NamedTuple):
 
 
 class _Reader:
-    """Takes settings out of blocks, and notes what is wrong with them."""
+    """Reads settings from blocks and collects the problems found."""
 
     def __init__(self, text: str) -> None:
         self._lines = Lines(text)
@@ -89,37 +89,37 @@ class _Reader:
         self._problems.append((self._lines.place(at)[0], what))
 
     def settings(self, block: _Block, *taken: str) -> dict[str, Any]:
-        """The settings of a block by name; others are refused unless they ask for nothing."""
-        found: dict[str, Any] = {}
+        """Return the block's settings that are listed in `taken`. Reject any other, unless it is empty or false."""
+        settings: dict[str, Any] = {}
         for item in block.body.items:
             where = f"{block.name}.{item.key}".lstrip(".")
             value = _plain(item.value)
-            if item.key in found:
+            if item.key in settings:
                 self.refuse(item.at, f"{where}: given twice")
             elif item.key in taken:
-                found[item.key] = value
+                settings[item.key] = value
             elif value not in (None, False, "", "false", 0) or isinstance(item.value.value, Body):
                 advice = _INSTEAD.get(where) or _INSTEAD.get(block.name) or "Holdfast has no such setting: leave it out"
                 self.refuse(item.at, f"{where}: {advice}")
-        return found
+        return settings
 
     def end(self) -> None:
-        """Raise Unusable if anything was wrong."""
+        """Raise Unusable if any problem was found."""
         if self._problems:
             raise Unusable("\n".join(f"line {line}: {what}" for line, what in sorted(self._problems)))
 
 
 def is_vaults(text: str) -> bool:
-    """Whether a JSON file is one of Vault's, and no node.yaml, which may be JSON too."""
+    """Return whether a JSON file is a Vault configuration. A node.yaml may also be JSON."""
     try:
-        found = json.loads(text)
+        parsed = json.loads(text)
     except ValueError:
         return False
-    return isinstance(found, dict) and not found.keys().isdisjoint(("listener", "storage"))
+    return isinstance(parsed, dict) and not parsed.keys().isdisjoint(("listener", "storage"))
 
 
 def document(text: str) -> dict[str, Any]:
-    """The document of the node.yaml that means the same. Raises Unusable."""
+    """Return the equivalent node.yaml document. Raises Unusable."""
     try:
         body = parse(text)
     except Misplaced as misplaced:
@@ -133,13 +133,13 @@ def document(text: str) -> dict[str, Any]:
     storage = _only(reader, blocks["storage"], "storage", "raft")
     reader.end()
     top = _Block("", "", Body(tuple(item for item in body.items if item.key not in blocks)), 0)
-    found = reader.settings(top, *_TOP)
+    settings = reader.settings(top, *_TOP)
     for telemetry in blocks["telemetry"]:
         reader.settings(telemetry, "prometheus_retention_time", "disable_hostname")
-    made = _node(reader, found, listener, storage)
-    made["seal"] = {**(_seal(reader, blocks["seal"]) or {}), **_grace(made["raft"])}
+    config = _node(reader, settings, listener, storage)
+    config["seal"] = {**(_seal(reader, blocks["seal"]) or {}), **_grace(config["raft"])}
     reader.end()
-    return {name: value for name, value in made.items() if value not in (None, "", {})}
+    return {name: value for name, value in config.items() if value not in (None, "", {})}
 
 
 def _node(reader: _Reader, found: dict[str, Any], listener: _Block, storage: _Block) -> dict[str, Any]:
@@ -223,7 +223,7 @@ _JOIN = ("leader_api_addr", "leader_tls_servername", _CA, "leader_client_cert_fi
 def _members(
     reader: _Reader, members: dict[str, tuple[str, str]], others: list[tuple[_Block, dict[str, Any]]], cert_file: str
 ) -> list[dict[str, str]]:
-    """The founding members: this node and those that it was to join. members: this node's addresses by its id."""
+    """Return the founding members: this node and its `retry_join` targets. members: this node's addresses, by id."""
     [(_, own)] = members.values()
     for join, other in others:
         address = urlsplit(str(other.get("leader_api_addr", ""))).netloc
@@ -244,7 +244,7 @@ def _members(
 
 
 def _seal(reader: _Reader, seals: list[_Block]) -> dict[str, Any] | None:
-    """The node's credentials, and the keys that the leader has the root key wrapped under."""
+    """Return the `seal` section: the provider credentials, and the keys that wrap the root key."""
     providers: dict[str, Any] = {}
     keys: dict[str, Any] = {}
     for seal in seals:
@@ -263,7 +263,7 @@ def _seal(reader: _Reader, seals: list[_Block]) -> dict[str, Any] | None:
 
 
 def _only(reader: _Reader, blocks: list[_Block], name: str, label: str) -> _Block:
-    """The one block of its kind that there is to be."""
+    """Return the only block of this name. Record a problem if there is not exactly one, or its label is wrong."""
     for block in blocks:
         if block.label != label:
             reader.refuse(block.at, f'{name}.{block.label}: write {name} "{label}"')
@@ -273,7 +273,7 @@ def _only(reader: _Reader, blocks: list[_Block], name: str, label: str) -> _Bloc
 
 
 def _dialled(reader: _Reader, found: dict[str, Any], name: str, otherwise: str) -> str:
-    """host:port of an address that others dial."""
+    """Return an advertised address as host:port."""
     given = str(found.get(name, ""))
     parts = urlsplit(given)
     if given and parts.scheme != "https":
@@ -289,7 +289,7 @@ def _next_port(address: str) -> str:
 
 
 def _blocks(body: Body, name: str) -> Iterator[_Block]:
-    """The blocks of a name, as HCL or JSON writes them: with a label, or one level deeper, alone or in a list."""
+    """Yield the blocks with this name, in HCL form (labelled) or JSON form (nested by label, optionally in a list)."""
     for item in body.items:
         if item.key != name:
             continue
@@ -300,17 +300,17 @@ def _blocks(body: Body, name: str) -> Iterator[_Block]:
         for value in item.value.value if isinstance(item.value.value, list) else [item.value]:
             if not isinstance(value.value, Body):
                 continue
-            inner = [one for one in value.value.items if isinstance(one.value.value, Body | list)]
+            inner = [child for child in value.value.items if isinstance(child.value.value, Body | list)]
             if name in ("retry_join", "telemetry") or not inner:
                 yield _Block(name, "", value.value, item.at)
                 continue
-            for one in value.value.items:
-                for labelled in one.value.value if isinstance(one.value.value, list) else [one.value]:
+            for child in value.value.items:
+                for labelled in child.value.value if isinstance(child.value.value, list) else [child.value]:
                     if isinstance(labelled.value, Body):
-                        yield _Block(name, one.key, labelled.value, one.at)
+                        yield _Block(name, child.key, labelled.value, child.at)
 
 
 def _plain(value: Value) -> Any:
     if isinstance(value.value, Body):
         return {item.key: _plain(item.value) for item in value.value.items}
-    return [_plain(one) for one in value.value] if isinstance(value.value, list) else value.value
+    return [_plain(element) for element in value.value] if isinstance(value.value, list) else value.value

@@ -1,4 +1,4 @@
-"""`sys/version-history`: which versions have led the cluster, and since when. The leader writes down its own."""
+"""`sys/version-history`: the versions that have run as leader, and when each first did."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _TIMEOUT_S = 10.0
 
 
 class VersionHistory:
-    """version: this build's. barrier: the open barrier; raises Sealed."""
+    """Records and lists versions. version: this build's. barrier: returns the unsealed barrier, or raises Sealed."""
 
     def __init__(self, version: str, consensus: Consensus, barrier: Callable[[], Barrier], runtime: Runtime) -> None:
         self._version = version
@@ -31,7 +31,7 @@ class VersionHistory:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         listing = OperationSpec(_list, "List the versions, oldest first.")
         path = PathSpec(
             "", {Operation.LIST: listing, Operation.READ: listing}, "The Holdfast versions that have run as leader."
@@ -39,7 +39,7 @@ class VersionHistory:
         return [SystemMount("sys/version-history/", Paths("version-history", path.help, (path,)), PREFIX)]
 
     async def step(self) -> float:
-        """Note this version, if it leads for the first time. See LeaderLoop."""
+        """Record this build's version the first time that it leads. This is a LeaderLoop step."""
         if self._consensus.leads():
             txn = Transaction(self._consensus, self._barrier())
             view = txn.view(PREFIX)

@@ -1,5 +1,5 @@
-"""`holdfastd diagnose`: what stands in the way of this node, seen from its own host, whether it runs or not.
+"""`holdfastd diagnose`: finds problems that keep a node from starting or serving, whether or not it is running.
 
-A check is a function of the context that yields findings and changes nothing. Each group has its file; `registry`
-lists the groups, `report` shows what they found. Nothing of the node is started.
+A check is a read-only function that takes the context and yields findings. Each group of checks has its own module;
+`report` lists the groups and formats the results.
 """

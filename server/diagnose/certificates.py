@@ -1,4 +1,4 @@
-"""The certificates that the configuration names: whether they can serve, and for how long."""
+"""Checks that the configured certificates are usable and are not about to expire."""
 
 from __future__ import annotations
 
@@ -24,8 +24,7 @@ _RENEW = (
 
 
 def check_certificates(context: Context) -> Iterator[Finding]:
-    """Both identities, the client port's and the peer port's. When they are the same files, they are looked at twice:
-    they have different purposes."""
+    """Check the API and peer certificates. Shared files are checked twice, because the requirements differ."""
     config = context.config
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
         certificate = _load(tls.cert_file)
@@ -44,7 +43,7 @@ def check_certificates(context: Context) -> Iterator[Finding]:
 
 
 def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Finding:
-    """The private key is readable, private, and the certificate's."""
+    """Check that the private key is readable, is protected from other users and matches the certificate."""
     check, path = f"certificate.{section}.key", Path(tls.key_file)
     try:
         key = load_pem_private_key(path.read_bytes(), password=None)
@@ -64,7 +63,7 @@ def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Fin
 
 
 def check_chain(section: str, tls: TlsFiles) -> Finding:
-    """The certificate leads to the CA, over those that follow it in its file."""
+    """Check that the certificate chains to the CA through the intermediates in its file."""
     check = f"certificate.{section}.chain"
     try:
         chain = x509.load_pem_x509_certificates(Path(tls.cert_file).read_bytes())
@@ -88,7 +87,7 @@ def check_chain(section: str, tls: TlsFiles) -> Finding:
 
 
 def check_validity(section: str, certificate: x509.Certificate, now_s: float) -> Finding:
-    """It is valid, and will be for a while."""
+    """Check that the certificate is valid now and does not expire soon."""
     check, now = f"certificate.{section}.validity", datetime.fromtimestamp(now_s, UTC)
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now < begin:
@@ -105,7 +104,7 @@ def check_validity(section: str, certificate: x509.Certificate, now_s: float) ->
 
 
 def check_name(certificate: x509.Certificate, node_id: str) -> Finding:
-    """Peers know a node by the common name of its certificate."""
+    """Check that the common name, by which peers identify the node, equals the node id."""
     names = [str(name.value) for name in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if names != [node_id]:
         detail = f"issued to {', '.join(names) or 'nobody'}, but node_id is {node_id}"
@@ -114,7 +113,7 @@ def check_name(certificate: x509.Certificate, node_id: str) -> Finding:
 
 
 def check_coverage(certificate: x509.Certificate, advertise: str) -> Finding:
-    """Clients compare the address they dialled with the certificate's alternative names."""
+    """Check that the subject alternative names include the advertised host."""
     check, host = "certificate.api.names", parse_address(advertise).host
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -139,12 +138,12 @@ def check_coverage(certificate: x509.Certificate, advertise: str) -> Finding:
 
 
 def _matches(host: str, name: str) -> bool:
-    """RFC 6125, 6.4.3: a wildcard stands for one whole label."""
+    """Match a host against a DNS name. A wildcard matches exactly one label (RFC 6125, 6.4.3)."""
     return host == name or (name.startswith("*.") and host.partition(".")[2] == name[2:])
 
 
 def _load(name: str) -> x509.Certificate | str:
-    """The first certificate of a file, or what is wrong with it."""
+    """Return the first certificate in a file, or an error message."""
     try:
         return x509.load_pem_x509_certificates(Path(name).read_bytes())[0]
     except OSError as error:

@@ -1,4 +1,4 @@
-"""What this node and its peers say of themselves: seal, leader, clock, and copies in other clusters."""
+"""Checks the status that this node and its peers report: seal, leader, clock and replication."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from holdfast.server.diagnose.node_status import Answer
 
 CLOCK_S_WARN = 1.0
 LAG_MS_WARN = 60_000
-"""A copy that is older than this would lose much."""
+"""The replication lag above which a warning is reported."""
 
 _SHOW = "holdfast operator replication status, on both sides"
 
 
 def check_seals(context: Context) -> Iterator[Finding]:
-    """Who is unsealed, this node first."""
+    """Check the seal status of this node and then of each peer."""
     if not context.running:
         yield passed("seal.self", "no node runs here")
     else:
@@ -29,7 +29,7 @@ def check_seals(context: Context) -> Iterator[Finding]:
 
 
 def judge_seal(node_id: str, answer: Answer) -> Finding:
-    """A sealed node votes and serves nothing."""
+    """Evaluate a node's seal status. A sealed node votes but serves no requests."""
     check = f"seal.{node_id}"
     if answer.problem:
         return warned(check, f"unknown: {answer.problem}", "see the findings on peers and ports")
@@ -48,14 +48,14 @@ def judge_seal(node_id: str, answer: Answer) -> Finding:
 
 
 def check_clocks(context: Context) -> Iterator[Finding]:
-    """This host's clock beside every peer's that answers."""
+    """Compare this host's clock with that of every reachable peer."""
     for node_id, answer in context.answers.items():
         if not answer.problem:
             yield judge_clock(node_id, answer)
 
 
 def judge_clock(node_id: str, answer: Answer) -> Finding:
-    """Consensus does not need clocks that agree; certificates, tokens' lives and logs do."""
+    """Evaluate clock skew. It does not affect consensus, but it affects certificates, token TTLs and logs."""
     ahead = answer.clock_ahead_s
     detail = (
         f"{node_id} is {abs(ahead):.2f} s {'ahead' if ahead > 0 else 'behind'} (within {answer.uncertainty_s:.2f} s)"
@@ -66,33 +66,33 @@ def judge_clock(node_id: str, answer: Answer) -> Finding:
 
 
 def check_replication(context: Context) -> Iterator[Finding]:
-    """Nothing where the cluster does not replicate, and where no node answers."""
+    """Check replication. Yields nothing if replication is disabled or the node does not respond."""
     if context.running:
-        for kind, found in context.own_answer.replication.items():
-            yield from judge_replication(kind, found)
+        for kind, status in context.own_answer.replication.items():
+            yield from judge_replication(kind, status)
 
 
 def judge_replication(kind: str, found: Mapping[str, Any]) -> Iterator[Finding]:
-    """kind: dr or performance. found: as `sys/replication/status` says it."""
+    """Evaluate one replication type. kind: dr or performance. found: its part of `sys/replication/status`."""
     if found["mode"] == "secondary":
         yield _of_secondary(f"replication.{kind}", found)
-    for one in found.get("secondaries", ()):
-        check = f"replication.{one['node_id']}"
-        if one["connection_status"] != "connected":
-            since = one["last_heartbeat"] or "never"
+    for secondary in found.get("secondaries", ()):
+        check = f"replication.{secondary['node_id']}"
+        if secondary["connection_status"] != "connected":
+            since = secondary["last_heartbeat"] or "never"
             yield warned(
                 check, f"the secondary is not reporting (last report: {since}), so its copy is getting stale", _SHOW
             )
-        elif one["lag_ms"] is None:
+        elif secondary["lag_ms"] is None:
             yield warned(
                 check,
-                f"the secondary has no complete copy yet ({one['state']})",
+                f"the secondary has no complete copy yet ({secondary['state']})",
                 "wait for the copy to finish, and check again",
             )
-        elif (one.get("canary_ms") or 0) > LAG_MS_WARN:
-            yield warned(check, f"no write has reached the secondary for {one['canary_ms'] / 1000:.0f} s", _SHOW)
+        elif (secondary.get("canary_ms") or 0) > LAG_MS_WARN:
+            yield warned(check, f"no write has reached the secondary for {secondary['canary_ms'] / 1000:.0f} s", _SHOW)
         else:
-            yield _lag(check, one)
+            yield _lag(check, secondary)
 
 
 def _of_secondary(check: str, found: Mapping[str, Any]) -> Finding:

@@ -16,9 +16,9 @@ import click
               show_default=True, help="The output format.")  # fmt: skip
 @click.pass_context
 def diagnose(context: click.Context, config: Path, form: str) -> None:
-    """Look for what stands in the way of a node: before its first start, or while it runs.
+    """Diagnose problems with a node, before its first start or while it runs.
 
-    Run it on the node's host as the node's user. It changes nothing. The exit code is 1 when something failed, else 0.
+    Run it on the node's host as the node's user. It changes nothing. The exit code is 1 if a check failed, otherwise 0.
 
     \b
     Example:

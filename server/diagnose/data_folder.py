@@ -1,4 +1,4 @@
-"""The data folder: whose it is, what it stands on, and whether syncs work there."""
+"""Checks the data folder: ownership, free space, file system type and fsync."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FREE_BYTES_FAIL = 256 * 1024 * 1024
 FREE_BYTES_WARN = 2 * 1024 * 1024 * 1024
 FREE_SHARE_WARN = 0.1
 SYNC_S_WARN = 0.02
-"""A write waits for a sync on a majority of the nodes."""
+"""The fsync latency above which a warning is reported. Every write waits for an fsync on a majority of the nodes."""
 
 _SYNCS = 20
 _BLOCK = bytes(4096)
@@ -25,19 +25,19 @@ UNFIT = ("nfs", "nfs4", "cifs", "smb3", "9p", "fuse", "fuseblk", "overlay", "vbo
 
 
 def check_data_folder(context: Context) -> Iterator[Finding]:
-    """A folder that does not exist yet is judged by the one it would be made in."""
+    """Check the data folder, or its nearest existing parent if it does not exist yet."""
     folder = context.data_dir
     yield (finding := check_folder(folder))
-    ground = next(path for path in (folder, *folder.parents) if path.is_dir())
-    yield check_space(ground)
-    yield check_file_system(file_system(ground), folder)
+    existing = next(path for path in (folder, *folder.parents) if path.is_dir())
+    yield check_space(existing)
+    yield check_file_system(file_system(existing), folder)
     if finding.result != "fail":
-        yield check_sync(ground)
+        yield check_sync(existing)
     yield check_lock(folder)
 
 
 def check_folder(folder: Path) -> Finding:
-    """It exists, belongs to this user alone and is writable, or can be made."""
+    """Check that the folder is writable and private to this user, or can be created."""
     check = "data_dir.folder"
     if not folder.exists():
         parent = next(path for path in folder.parents if path.exists())
@@ -66,13 +66,13 @@ def check_folder(folder: Path) -> Finding:
 
 
 def check_space(folder: Path) -> Finding:
-    """There is room to write."""
+    """Check the free disk space."""
     status = os.statvfs(folder)
     return judge_space(status.f_bavail * status.f_frsize, status.f_blocks * status.f_frsize)
 
 
 def judge_space(free_bytes: int, total_bytes: int) -> Finding:
-    """A snapshot needs room for a second copy of the state, so little is too little."""
+    """Evaluate the free space. A snapshot needs space for a second copy of the state."""
     check, detail = "data_dir.space", f"{free_bytes // 2**20} MiB free of {total_bytes // 2**20} MiB"
     if free_bytes < FREE_BYTES_FAIL:
         return failed(check, detail, "free disk space before the node runs out of it")
@@ -84,7 +84,7 @@ def judge_space(free_bytes: int, total_bytes: int) -> Finding:
 
 
 def check_file_system(kind: str, folder: Path) -> Finding:
-    """It keeps what it was asked to keep."""
+    """Check that the file system is durable and supports fsync and file locks."""
     check = "data_dir.file_system"
     if kind in IN_MEMORY:
         return failed(
@@ -100,7 +100,7 @@ def check_file_system(kind: str, folder: Path) -> Finding:
 
 
 def check_sync(folder: Path) -> Finding:
-    """Syncs work, and how long they take."""
+    """Check that fsync works, and measure its latency."""
     check, probe = "data_dir.sync", folder / f".diagnose-{secrets.token_hex(8)}"
     times: list[float] = []
     try:
@@ -118,7 +118,7 @@ def check_sync(folder: Path) -> Finding:
 
 
 def judge_sync(median_s: float) -> Finding:
-    """Every write waits for one."""
+    """Evaluate the median fsync latency."""
     detail = f"4 KiB written and synced in {median_s * 1000:.2f} ms (median of {_SYNCS})"
     if median_s > SYNC_S_WARN:
         return warned("data_dir.sync", detail, "use a faster disk: every write waits for a sync")
@@ -126,7 +126,7 @@ def judge_sync(median_s: float) -> Finding:
 
 
 def check_lock(folder: Path) -> Finding:
-    """Whether a node runs on it. Neither answer is wrong."""
+    """Report whether a running node holds the folder's lock. Both results pass."""
     held = held_by_a_process(folder / "lock")
     if held is None:
         return warned("data_dir.lock", "the lock cannot be checked", "run diagnose as the node's user")
@@ -134,7 +134,7 @@ def check_lock(folder: Path) -> Finding:
 
 
 def file_system(folder: Path) -> str:
-    """The type of the file system that a folder is on; "unknown" where the system does not say."""
+    """Return the type of the folder's file system, or "unknown"."""
     mounts, path = Path("/proc/mounts"), str(folder.resolve())
     best, found = "", "unknown"
     for line in mounts.read_text().splitlines() if mounts.exists() else ():

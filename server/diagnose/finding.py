@@ -1,4 +1,4 @@
-"""What a check is given and what it gives."""
+"""The input (Context) and output (Finding) of a diagnostic check."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from holdfast.server.diagnose.node_status import Answer, ask
 
 
 class Result(enum.StrEnum):
-    """fail: the node cannot start or cannot serve. warn: it can, and somebody should look."""
+    """The result of a check. fail: the node cannot start or serve. warn: it can, but needs attention."""
 
     PASS = "pass"  # noqa: S105 - not a password
     WARN = "warn"
@@ -24,10 +24,12 @@ class Result(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Finding:
-    """check: "group.name".
-    detail: what was seen.
-    remedy: what to do about it; empty for a pass.
-    unreached: nothing answered where another node should be.
+    """One observation of a check.
+
+    check: "group.name".
+    detail: what was observed.
+    remedy: how to fix the problem; empty for a pass.
+    unreached: whether a peer did not respond at all.
     """
 
     check: str
@@ -38,23 +40,23 @@ class Finding:
 
 
 def passed(check: str, detail: str) -> Finding:
-    """All is well."""
+    """Return a passing finding."""
     return Finding(check, Result.PASS, detail)
 
 
 def warned(check: str, detail: str, remedy: str) -> Finding:
-    """It works, and should not stay so."""
+    """Return a warning: the node works, but the problem should be fixed."""
     return Finding(check, Result.WARN, detail, remedy)
 
 
 def failed(check: str, detail: str, remedy: str) -> Finding:
-    """It does not work."""
+    """Return a failing finding."""
     return Finding(check, Result.FAIL, detail, remedy)
 
 
 @dataclass(frozen=True)
 class Peer:
-    """Another member, as this node's configuration names it."""
+    """Another member, as listed in this node's configuration."""
 
     node_id: str
     cluster_address: str
@@ -62,7 +64,7 @@ class Peer:
 
 
 class Context:
-    """Read by every check. now_s: Unix time in seconds. timeout_s: for one connection or one question."""
+    """The input of every check. now_s: returns Unix time. timeout_s: the limit for one connection or request."""
 
     def __init__(self, config: NodeConfig, *, now_s: Callable[[], float], timeout_s: float = 3.0) -> None:
         self.config = config
@@ -76,7 +78,7 @@ class Context:
 
     @property
     def peers(self) -> list[Peer]:
-        """The other members that the configuration names; a node that joined later has none."""
+        """The other members in the configuration. Empty for a node that joined later."""
         return [
             Peer(member.node_id, member.cluster_address, member.api_address)
             for member in self.config.cluster.initial_members
@@ -90,17 +92,17 @@ class Context:
 
     @cached_property
     def started_before(self) -> bool:
-        """Whether a node has used the data folder. Before that its peers may not be up either."""
+        """Whether a node has used the data folder. Before the first start, the peers may not be running either."""
         return (self.data_dir / identity.FILE).exists()
 
     @cached_property
     def own_answer(self) -> Answer:
-        """What this node says of itself, when it runs."""
+        """The status that this node reports, if it is running."""
         return self._ask(self.config.api.advertise)
 
     @cached_property
     def answers(self) -> dict[str, Answer]:
-        """What each peer says of itself, by node id."""
+        """The status that each peer reports, by node id."""
         return {peer.node_id: self._ask(peer.api_address) for peer in self.peers}
 
     def _ask(self, address: str) -> Answer:
@@ -108,4 +110,4 @@ class Context:
 
 
 Check = Callable[[Context], Iterator[Finding]]
-"""Yields a finding for each thing it looks at."""
+"""A function that yields one finding for each item that it checks."""

@@ -1,4 +1,4 @@
-"""The limits of this host and of this user's processes."""
+"""Checks the host's resource limits, swap and core dumps."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FILES_WARN = 16_384
 
 
 def check_host(context: Context) -> Iterator[Finding]:
-    """As they are for who runs this command: run it as the node's user, with the node's limits."""
+    """Check the limits of the current process. Run the command as the node's user, with the node's limits."""
     yield judge_files(resource.getrlimit(resource.RLIMIT_NOFILE)[1])
     yield judge_memory(context.config.memory_lock, lock_problem(), swap=swap_is_on())
     yield judge_swap(swap=swap_is_on(), locked=context.config.memory_lock != "off" and not lock_problem())
@@ -21,14 +21,14 @@ def check_host(context: Context) -> Iterator[Finding]:
 
 
 def judge_files(hard: int) -> Finding:
-    """A node raises its own limit as far as it may."""
+    """Evaluate the hard limit on open files. The node raises its soft limit to this value."""
     if hard != resource.RLIM_INFINITY and hard < FILES_WARN:
         return warned("host.open_files", f"at most {hard}", f"allow {FILES_WARN} (LimitNOFILE= in systemd)")
     return passed("host.open_files", "unlimited" if hard == resource.RLIM_INFINITY else f"at most {hard}")
 
 
 def judge_memory(mode: str, problem: str, *, swap: bool) -> Finding:
-    """memory_lock, and whether it can be had."""
+    """Check that the `memory_lock` setting can be satisfied."""
     check = "host.memory_lock"
     if mode == "off":
         detail = "switched off"
@@ -45,7 +45,7 @@ def judge_memory(mode: str, problem: str, *, swap: bool) -> Finding:
 
 
 def judge_swap(*, swap: bool, locked: bool) -> Finding:
-    """Memory that is locked is not swapped, but a host that swaps makes a node slow."""
+    """Warn if swap is enabled and the node's memory is not locked."""
     if not swap:
         return passed("host.swap", "off")
     if locked:
@@ -54,7 +54,7 @@ def judge_swap(*, swap: bool, locked: bool) -> Finding:
 
 
 def judge_core_dumps(platform: str) -> Finding:
-    """The node switches its own off (RLIMIT_CORE), and on Linux makes itself undumpable."""
+    """Report on core dumps. The node sets RLIMIT_CORE to zero and, on Linux, marks itself non-dumpable."""
     if platform != "linux":
         return warned("host.core_dumps", "off by limit only", "disable this system's crash reporter too")
     return passed("host.core_dumps", "the node disables core dumps for its own process")

@@ -1,4 +1,4 @@
-"""Whether another process holds a file's lock, without taking it for longer than the look."""
+"""Tests whether another process holds a file lock."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 def held_by_a_process(path: Path) -> bool | None:
-    """Whether the lock is held; None when that cannot be known. A file that is missing is held by nobody."""
+    """Return whether the lock is held, or None if that cannot be determined. A missing file counts as unlocked."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -16,7 +16,7 @@ def held_by_a_process(path: Path) -> bool | None:
     except OSError:
         return None
     try:
-        # Shared, so that two who look at the same time do not see each other.
+        # A shared lock, so that two concurrent checks do not detect each other.
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True

@@ -1,4 +1,4 @@
-"""Names, ports, and the way to each peer."""
+"""Checks DNS names, ports and connectivity to each peer."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from holdfast.server.diagnose.finding import Context, Finding, Peer, Result, fai
 
 
 def check_names(context: Context) -> Iterator[Finding]:
-    """Every address that anybody dials resolves, and no two members to the same."""
+    """Check that every advertised address resolves, and that no two resolve to the same IP address and port."""
     config = context.config
     dialled = {
         "api.advertise": config.api.advertise,
@@ -28,43 +28,47 @@ def check_names(context: Context) -> Iterator[Finding]:
     }
     owners: dict[tuple[str, int], str] = {}
     for what, text in dialled.items():
-        found = resolve(text)
+        endpoints = resolve(text)
         check = f"dns.{text}"
-        if isinstance(found, str):
-            yield failed(check, f"{text} ({what}) does not resolve: {found}", "correct the name, DNS or /etc/hosts")
+        if isinstance(endpoints, str):
+            yield failed(check, f"{text} ({what}) does not resolve: {endpoints}", "correct the name, DNS or /etc/hosts")
             continue
-        twin = next((owners[place] for place in found if place in owners), None)
-        owners.update(dict.fromkeys(found, what))
-        if twin is not None:
-            yield failed(check, f"{text} ({what}) and {twin} are the same address", "give each port its own address")
+        duplicate = next((owners[endpoint] for endpoint in endpoints if endpoint in owners), None)
+        owners.update(dict.fromkeys(endpoints, what))
+        if duplicate is not None:
+            yield failed(
+                check, f"{text} ({what}) and {duplicate} are the same address", "give each port its own address"
+            )
         else:
-            yield passed(check, f"{what} is {', '.join(sorted({host for host, _ in found}))}")
+            yield passed(check, f"{what} is {', '.join(sorted({host for host, _ in endpoints}))}")
 
 
 def resolve(address: str) -> set[tuple[str, int]] | str:
-    """The (IP address, port) pairs of host:port, or why there are none."""
+    """Return the (IP address, port) pairs for host:port, or an error message."""
     host, port = parse_address(address)
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        results = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError as error:
         return error.strerror or type(error).__name__
-    return {(str(place[0]), int(place[1])) for _, _, _, _, place in found}
+    return {(str(endpoint[0]), int(endpoint[1])) for _, _, _, _, endpoint in results}
 
 
 def check_ports(context: Context) -> Iterator[Finding]:
-    """Each port is free for the node, or held by it."""
+    """Check that each port is free, or in use if the node is running."""
     for field, text in binds(context.config).items():
         yield check_port(field, text, running=context.running)
 
 
 def check_port(field: str, bind: str, *, running: bool) -> Finding:
-    """running: whether a node holds the data folder, so that its ports must be taken."""
+    """Check one listen address. running: whether the node is running, in which case the port must be in use."""
     check, (host, port) = f"port.{field}", parse_address(bind)
     try:
-        family, kind, _, _, place = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
+        family, kind, _, _, endpoint = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[
+            0
+        ]
         with socket.socket(family, kind) as sock:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            sock.bind(place)
+            sock.bind(endpoint)
     except OSError as error:
         if running:
             return passed(check, f"{bind} is in use, and the node is running")
@@ -77,7 +81,7 @@ def check_port(field: str, bind: str, *, running: bool) -> Finding:
 
 
 def check_peers(context: Context) -> Iterator[Finding]:
-    """Each peer's ports answer, prove to be of the cluster, and take this node's certificate."""
+    """Check that each peer's ports respond, present a trusted certificate and accept this node's certificate."""
     config, tls = context.config, context.config.cluster.tls
     try:
         contexts = load_contexts(PeerTls(Path(tls.cert_file), Path(tls.key_file), Path(tls.ca_file)), config.node_id)
@@ -101,8 +105,11 @@ _NOT_YET = "expected before the first start, if that node is not up yet; otherwi
 
 
 def check_peer(peer: Peer, context: ssl.SSLContext, timeout_s: float, *, join: bool) -> Finding:
-    """TLS with the peer port, and the name in the peer's certificate. join: also open a session, which shows whether
-    the peer takes this node; never while the node runs, because the newest session takes the place of the older."""
+    """Check the TLS handshake with a peer port and the name in the peer's certificate.
+
+    join: also open a session, to test whether the peer accepts this node. Must be false while the node is running,
+        because a new session replaces the existing one.
+    """
     check, address = f"peer.{peer.node_id}.cluster", peer.cluster_address
     context.set_alpn_protocols([Kind.CALL.value] if join else [])
     try:
@@ -122,8 +129,9 @@ def check_peer(peer: Peer, context: ssl.SSLContext, timeout_s: float, *, join: b
 
 
 def judge_opening(check: str, address: str, opening: Opening | None) -> Finding:
-    """What the peer says to this node's session; None when it ended the connection without a word, as it does in TLS
-    1.3 with a certificate that it does not accept."""
+    """Evaluate the peer's response to a new session. `opening` is None if the peer closed the connection silently,
+    which is how TLS 1.3 rejects a client certificate.
+    """
     if opening is None:
         detail = f"{address} does not accept this node's certificate"
         return failed(
@@ -146,12 +154,12 @@ def _opening(secure: ssl.SSLSocket) -> Opening | None:
     except TimeoutError:
         raise
     except OSError:
-        pass  # the connection was cut
+        pass  # the connection was reset
     return None
 
 
 def check_client_port(peer: Peer, ca_file: Path, timeout_s: float) -> Finding:
-    """TLS with the client port, as a client does it: by name."""
+    """Check the TLS handshake with a peer's API port, verifying the host name as a client does."""
     check, (host, port) = f"peer.{peer.node_id}.api", parse_address(peer.api_address)
     try:
         context = client_context(cafile=ca_file)
@@ -163,7 +171,7 @@ def check_client_port(peer: Peer, ca_file: Path, timeout_s: float) -> Finding:
 
 
 def _unreached(check: str, address: str, error: Exception) -> Finding:
-    """A port that did not answer, or not with a TLS session that is trusted."""
+    """Return the finding for a port that is unreachable or fails the TLS handshake."""
     answered = isinstance(error, ssl.SSLError | ValueError)
     return replace(failed(check, f"{address}: {_reason(error)}", _remedy(error)), unreached=not answered)
 
@@ -192,4 +200,4 @@ def _remedy(error: Exception) -> str:
 
 
 _UNLESS_REMOVED = "no action needed if the node is no longer a member (holdfast operator members)"
-"""The configuration names the founding members for ever."""
+"""The configuration still lists founding members after they are removed."""

@@ -1,4 +1,4 @@
-"""Asks a node what it says of itself: the calls that need no token."""
+"""Queries a node's status through the unauthenticated API calls."""
 
 from __future__ import annotations
 
@@ -19,10 +19,14 @@ _WELL = ("healthy", "unchecked")
 
 @dataclass(frozen=True)
 class Answer:
-    """problem: why there is none; empty when there is one. clock_ahead_s: how far the node's clock is ahead of this
-    host's, and uncertainty_s how much of that the way there and back may account for. providers: those that the node
-    does not find healthy, with its reasons. replication: what `sys/replication/status` says; while there is a
-    leader."""
+    """The status that a node reports.
+
+    problem: why the query failed; empty on success.
+    clock_ahead_s: how far the node's clock is ahead of this host's.
+    uncertainty_s: the error bound of `clock_ahead_s`, half the round-trip time.
+    providers: the unhealthy auto-unseal providers, with the reasons.
+    replication: the response of `sys/replication/status`; empty without a leader.
+    """
 
     problem: str = ""
     node_id: str = ""
@@ -36,7 +40,7 @@ class Answer:
 
 
 def ask(address: str, *, ca_file: Path, now_s: Callable[[], float], timeout_s: float) -> Answer:
-    """Health and SealStatus of the node at host:port."""
+    """Query Health and SealStatus of the node at host:port."""
     try:
         credentials = grpc.ssl_channel_credentials(ca_file.read_bytes())
     except OSError as error:
@@ -67,11 +71,11 @@ def ask(address: str, *, ca_file: Path, now_s: Callable[[], float], timeout_s: f
 def _replication(channel: grpc.Channel, timeout_s: float) -> Mapping[str, Any]:
     request = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_READ, path="sys/replication/status")
     try:
-        answer = LogicalServiceStub(channel).Execute(request, timeout=timeout_s)
-    except grpc.RpcError:  # of an older version, or without a quorum, which other findings say
+        response = LogicalServiceStub(channel).Execute(request, timeout=timeout_s)
+    except grpc.RpcError:  # an older version, or no quorum, which other findings report
         return {}
-    found: Mapping[str, Any] = json.loads(answer.data)
-    return found
+    status: Mapping[str, Any] = json.loads(response.data)
+    return status
 
 
 def _problem(code: grpc.StatusCode) -> str:

@@ -1,4 +1,4 @@
-"""All checks of `holdfastd diagnose`, run at once, and their findings as text."""
+"""Runs the checks of `holdfastd diagnose` concurrently and formats their findings."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ CHECKS: tuple[Check, ...] = (
     check_replication,
     check_host,
 )
-"""In the order of the report. A new group is a line here."""
+"""The check groups, in report order. Register a new group here."""
 
 _AT_ONCE = 8
 
@@ -38,8 +38,10 @@ _AT_ONCE = 8
 def diagnose(
     file: Path, *, now_s: Callable[[], float], extra: Sequence[Check] = (), timeout_s: float = 3.0
 ) -> list[Finding]:
-    """Everything that can be found out about the node of this configuration. extra: checks of who is not in the
-    registry, such as unseal providers'. Without a usable configuration there is nothing else to look at."""
+    """Run all checks for the node that `file` configures. If the configuration is invalid, report only that.
+
+    extra: additional checks, for example of auto-unseal providers.
+    """
     try:
         config = load(file)
     except ConfigError as error:
@@ -61,12 +63,12 @@ def _run(check: Check, context: Context) -> list[Finding]:
 
 
 def exit_code(findings: Sequence[Finding]) -> int:
-    """1 when something failed, else 0."""
+    """Return 1 if any check failed, otherwise 0."""
     return int(any(finding.result is Result.FAIL for finding in findings))
 
 
 def render(findings: Sequence[Finding], form: str) -> str:
-    """The report. form: table, json or yaml."""
+    """Format the report. form: table, json or yaml."""
     if form == "table":
         return _table(findings)
     facts = {
@@ -82,7 +84,7 @@ def render(findings: Sequence[Finding], form: str) -> str:
 
 
 def _table(findings: Sequence[Finding]) -> str:
-    """One line for each finding, its remedy below it."""
+    """Format one line per finding, with its remedy on the next line."""
     width = max(len(finding.check) for finding in findings)
     lines = []
     for finding in findings:

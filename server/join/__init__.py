@@ -1,1 +1,1 @@
-"""Nodes that join by a one-time token."""
+"""Joining a cluster with a single-use token."""

@@ -1,4 +1,4 @@
-"""`sys/cluster-ca`: the key of the CA that joining machines get their certificates from."""
+"""`sys/cluster-ca`: the CA key that signs the certificates of joining nodes."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ from holdfast.server.pki import Authority
 
 @dataclass(frozen=True)
 class Place:
-    """What the engine must know of the node that it runs on.
+    """The information about the local node that the join paths need.
 
-    cluster_ca: the CAs that nodes know each other by (PEM). api_ca: the CA that signed the API port's certificate
-    itself, from its own bundle; None when there is none. members: the cluster's members as this node knows them.
+    cluster_ca: the CAs that authenticate peers (PEM).
+    api_ca: the CA in the API bundle that directly signed the API certificate, or None.
+    members: returns the cluster's members as known to this node.
     """
 
     cluster_name: str
@@ -41,7 +42,7 @@ class CaPaths:
         self._place = place
 
     def paths(self) -> Sequence[PathSpec]:
-        members: Mapping[str, Field] = {
+        parameters: Mapping[str, Field] = {
             "certificate": Text("The CA's certificate (PEM).", bytes_max=65_536),
             "private_key": Text("The CA's unencrypted private key (PEM).", bytes_max=65_536, secret=True),
         }
@@ -52,7 +53,7 @@ class CaPaths:
                     Operation.READ: OperationSpec(
                         self._read, "Read the CA that the cluster can sign node certificates with."
                     ),
-                    Operation.UPDATE: OperationSpec(self._import, "Import the cluster's CA.", members),
+                    Operation.UPDATE: OperationSpec(self._import, "Import the cluster's CA.", parameters),
                     Operation.DELETE: OperationSpec(self._delete, "Delete the CA's private key."),
                 },
                 "The CA that signs the certificates of nodes that join with a join token.",
@@ -71,20 +72,20 @@ class CaPaths:
         )
 
     async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
-        given = StoredCa(
+        ca = StoredCa(
             certificate=ctx.data["certificate"].encode(),
             private_key=ctx.data["private_key"].encode(),
         )
-        authority = Authority.load(given.certificate, given.private_key, "as it was given")
+        authority = Authority.load(ca.certificate, ca.private_key, "as it was given")
         if not authority.is_ca:
             raise InvalidArgument("the certificate is not a CA certificate", field="certificate")
         known = x509.load_pem_x509_certificates(self._place.cluster_ca)
-        if join_token.fingerprint(authority.certificate) not in [join_token.fingerprint(one) for one in known]:
+        if join_token.fingerprint(authority.certificate) not in [join_token.fingerprint(trusted) for trusted in known]:
             raise FailedPrecondition(
                 "this CA is not among those that the nodes trust (cluster.tls.ca_file): a node with a certificate from "
                 "it could not join"
             )
-        view.put(CA, encode(given))
+        view.put(CA, encode(ca))
         return Response(data={"fingerprint": join_token.fingerprint(authority.certificate).hex()})
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -1,8 +1,8 @@
-"""A new machine's side of a join: its key is made here and stays here; a join token brings the rest.
+"""The new node's side of a join. Its private key is generated locally and never leaves the machine.
 
-The cluster is known by the CA's fingerprint in the token. A first connection takes whatever certificate the address
-shows and asks for the CA; nothing is sent to it. Only when that CA has the fingerprint is a second connection made,
-which trusts this CA alone and dials the address by its name, and only that one is given the secret.
+The CA fingerprint in the token authenticates the cluster. The first connection accepts any certificate and only fetches
+the CA. If the fingerprint matches, a second connection trusts only that CA, verifies the host name and sends the
+secret.
 """
 
 from __future__ import annotations
@@ -45,13 +45,16 @@ R = TypeVar("R")
 
 
 class WrongCluster(FailedPrecondition):
-    """What an address shows is not what the token names: somebody is in the middle, or the CA was replaced."""
+    """The server's CA does not match the token: the connection is intercepted, or the CA was replaced."""
 
 
 @dataclass(frozen=True)
 class Wanted:
-    """The node to be. bind: the host to listen on; empty for those of the addresses. folder: where its configuration
-    and certificates are written."""
+    """The settings of the joining node.
+
+    bind: the host to listen on; defaults to the host of each address.
+    folder: where the configuration and the certificates are written.
+    """
 
     node_id: str
     folder: Path
@@ -63,12 +66,12 @@ class Wanted:
 
     @property
     def config_file(self) -> Path:
-        """The node's configuration."""
+        """The path of the node's configuration file."""
         return self.folder / "node.yaml"
 
     @property
     def files(self) -> dict[str, Path]:
-        """What is written."""
+        """The files that a join writes."""
         return {
             "key": self.folder / f"{self.node_id}.key",
             "certificate": self.folder / f"{self.node_id}.crt",
@@ -78,10 +81,11 @@ class Wanted:
 
 
 def join(token: JoinToken, wanted: Wanted, *, say: Callable[[str], None]) -> int:
-    """Redeem the token and write the node's files; returns the log index at which it became a member.
+    """Redeem the token and write the node's files. Return the log index at which the node became a member.
 
-    Raises AlreadyExists when a file is there already (nothing was asked then), ConfigError when node.yaml would not be
-    a good one, WrongCluster, Unavailable when no address answers, and what the cluster answers."""
+    Raises AlreadyExists if a file exists (before contacting the cluster), ConfigError if the resulting node.yaml would
+    be invalid, WrongCluster, Unavailable if no address responds, or the cluster's error.
+    """
     for path in (*wanted.files.values(), wanted.data_dir / "journal"):
         if path.exists():
             raise AlreadyExists(f"{path} exists: use an empty folder, or move the files of the earlier node away")
@@ -91,14 +95,14 @@ def join(token: JoinToken, wanted: Wanted, *, say: Callable[[str], None]) -> int
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     write_new(wanted.files["key"], pem, mode=0o600)
     try:
-        answer = _redeem_anywhere(token, wanted, _request(key, wanted.node_id), say)
+        response = _redeem_anywhere(token, wanted, _request(key, wanted.node_id), say)
     except HoldfastError:
         wanted.files["key"].unlink()
         raise
-    write_new(wanted.files["certificate"], answer.certificate, mode=0o644)
-    write_new(wanted.files["ca"], answer.ca_certificate, mode=0o644)
-    write_new(wanted.config_file, _configuration(wanted, answer.cluster_name).encode(), mode=0o640)
-    return answer.index
+    write_new(wanted.files["certificate"], response.certificate, mode=0o644)
+    write_new(wanted.files["ca"], response.ca_certificate, mode=0o644)
+    write_new(wanted.config_file, _configuration(wanted, response.cluster_name).encode(), mode=0o640)
+    return response.index
 
 
 def _request(key: ec.EllipticCurvePrivateKey, node_id: str) -> bytes:
@@ -110,13 +114,13 @@ def _request(key: ec.EllipticCurvePrivateKey, node_id: str) -> bytes:
 def _redeem_anywhere(
     token: JoinToken, wanted: Wanted, certificate_request: bytes, say: Callable[[str], None]
 ) -> pb.RedeemResponse:
-    """At the first address that serves. What says that the token or the request is wrong is final."""
+    """Redeem the token at the first available address. An error about the token or the request is not retried."""
     last: HoldfastError | None = None
     for address in token.addresses:
         try:
             authority = authority_at(address, token.fingerprint)
             return _redeem(address, authority, token, wanted, certificate_request)
-        except (Unavailable, Unimplemented) as error:  # Unimplemented: the leader there is of another version
+        except (Unavailable, Unimplemented) as error:  # Unimplemented: the leader runs another version
             say(f"{address}: {error.message}")
             last = error
     assert last is not None, "a token names an address"
@@ -124,23 +128,24 @@ def _redeem_anywhere(
 
 
 def authority_at(address: str, fingerprint: bytes) -> bytes:
-    """The CA that signed an address's certificate (PEM). Raises WrongCluster when it has another fingerprint, and
-    Unavailable."""
+    """Fetch the CA (PEM) that signed an address's certificate. Raises Unavailable, or WrongCluster if the fingerprint
+    differs.
+    """
     host, port = parse_address(address)
     try:
-        shown = ssl.get_server_certificate((host, port), timeout=CONNECT_S)
+        leaf_pem = ssl.get_server_certificate((host, port), timeout=CONNECT_S)
     except (OSError, ValueError) as error:
         raise Unavailable(f"no TLS server responds at {address} ({type(error).__name__})") from None
-    leaf = x509.load_pem_x509_certificate(shown.encode())
-    # gRPC takes a certificate that is pinned itself for a root; its own name satisfies the check of names.
+    leaf = x509.load_pem_x509_certificate(leaf_pem.encode())
+    # gRPC accepts the pinned leaf certificate as a root; the override satisfies host name verification.
     options = [("grpc.ssl_target_name_override", name) for name in _names(leaf)[:1]]
-    with grpc.secure_channel(address, grpc.ssl_channel_credentials(shown.encode()), options) as channel:
-        answer = _called(
+    with grpc.secure_channel(address, grpc.ssl_channel_credentials(leaf_pem.encode()), options) as channel:
+        response = _called(
             address, lambda: JoinServiceStub(channel).CaCertificate(pb.CaCertificateRequest(), timeout=CALL_S)
         )
-    # Here for the clear error: what proves the address is that the second connection trusts this CA and nothing else.
+    # This check gives a clear error. The address is authenticated by the second connection, which trusts only this CA.
     try:
-        authority = x509.load_pem_x509_certificate(answer.certificate)
+        authority = x509.load_pem_x509_certificate(response.certificate)
         leaf.verify_directly_issued_by(authority)
         genuine = join_token.fingerprint(authority) == fingerprint
     except (ValueError, TypeError, InvalidSignature):
@@ -151,7 +156,7 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
             " issued by the CA with the token's fingerprint. Nothing was sent. Either the connection is"
             " intercepted, or the cluster's CA was replaced: create a new token"
         )
-    return answer.certificate
+    return response.certificate
 
 
 def _names(leaf: x509.Certificate) -> list[str]:
@@ -198,7 +203,7 @@ def _meaning(address: str, failure: Any) -> HoldfastError:
 
 
 def _configuration(wanted: Wanted, cluster_name: str) -> str:
-    """node.yaml. Paths in it start at its own folder, where the certificates are."""
+    """Return the text of node.yaml. Certificate paths are relative to its folder."""
 
     def bind(address: str) -> str:
         host, port = parse_address(address)

@@ -1,4 +1,4 @@
-"""`holdfastd join`: make this machine a node of a running cluster, with a join token and nothing else."""
+"""`holdfastd join`: adds this machine to a running cluster with a join token."""
 
 from __future__ import annotations
 
@@ -47,9 +47,10 @@ def join(
     data_dir: Path,
     style: str,
 ) -> None:
-    """Make this machine a node of a running cluster.
+    """Join this machine to a running cluster with a join token.
 
-    Its private key is made here and stays here. The cluster signs its certificate and takes it in; then start it.
+    The node's private key is generated locally and never leaves this machine. The cluster signs the node's certificate
+    and adds it as a member. Start the node afterwards.
 
     \b
     Example:

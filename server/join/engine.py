@@ -1,6 +1,4 @@
-"""`sys/cluster-ca`, `sys/join-token`, `sys/join-node` and `sys/join`: the cluster CA in the barrier, one-time join
-tokens, and what they let in. DESIGN.md, "Joining by token", says why it is so.
-"""
+"""The paths `sys/cluster-ca`, `sys/join-token`, `sys/join-node` and `sys/join`. See "Joining by token" in DESIGN.md."""
 
 from __future__ import annotations
 
@@ -33,13 +31,13 @@ from holdfast.server.join.records import NODES, PREFIX, TOKENS, StoredNode, Stor
 from holdfast.server.pki import NODE_DAYS
 
 TTL_S_DEFAULT, TTL_S_MAX = 3600, 7 * 86_400
-"""How long a join token lives, in seconds."""
+"""The default and maximum TTL of a join token, in seconds."""
 
 TOKENS_MAX = 256
-"""How many join tokens may be stored, used and expired ones included for a day."""
+"""The maximum number of stored join tokens, including used and expired tokens that are still retained."""
 
 KEPT = timedelta(days=1)
-"""How long a token is remembered after its end, so that who comes late is informed why."""
+"""How long an expired token is retained, so that a late caller gets a specific error."""
 
 CSR_BYTES_MAX = 4096
 
@@ -50,11 +48,11 @@ REDEEMED: Mapping[str, Field] = {
     "cluster_address": Text("The address at which other nodes reach the new node, host:port."),
     "api_address": Text("The address at which clients reach the new node, host:port."),
 }
-"""What a machine brings that redeems a join token."""
+"""The parameters for redeeming a join token."""
 
 
 def join_mounts(place: Place) -> Sequence[SystemMount]:
-    """What the core mounts beside `sys/`."""
+    """Return the system mounts for joining."""
     ca, tokens, nodes, join = CaPaths(place), _Tokens(place), _Nodes(place), _Join(place)
     return [
         SystemMount("sys/cluster-ca/", ca, PREFIX),
@@ -74,14 +72,14 @@ class _Tokens:
         self._place = place
 
     def paths(self) -> Sequence[PathSpec]:
-        members: Mapping[str, Field] = {
+        parameters: Mapping[str, Field] = {
             "ttl": Duration("The join token's TTL. Default: one hour."),
             "node_id": Text("The only node id that may use the join token."),
             "hosts": Hosts("The only host names and IP addresses that the node's certificate may include."),
             "voter": Boolean("Whether the node becomes a voter once it has caught up.", default=True),
             "share_keys": Boolean("Whether other members may send the root key to the node.", default=False),
         }
-        create = OperationSpec(self._create, "Create a join token.", members)
+        create = OperationSpec(self._create, "Create a join token.", parameters)
         return (
             PathSpec(
                 "",
@@ -111,7 +109,7 @@ class _Tokens:
                 " node could not identify this cluster by a CA fingerprint: add the CA to that file, or join"
                 " the node manually"
             )
-        await stored_authority(view)  # raises when nothing could be signed
+        await stored_authority(view)  # raises if no CA key was imported
         await self._make_room(ctx, view)
         ttl_s = ctx.data["ttl"] or TTL_S_DEFAULT
         if ttl_s > TTL_S_MAX:
@@ -134,7 +132,7 @@ class _Tokens:
         )
 
     async def _make_room(self, ctx: HandlerContext, view: StorageView) -> None:
-        """Forget tokens that ended long ago. Raises Overloaded when there are too many others."""
+        """Delete tokens past their retention period. Raises Overloaded if too many tokens remain."""
         kept = 0
         for name in await view.list(TOKENS, limit=2 * TOKENS_MAX):
             stored = await view.get(f"{TOKENS}/{name}")
@@ -209,7 +207,7 @@ class _Nodes:
         return Response(data={"joined_time": rfc3339(node.joined), "share_keys": node.share_keys})
 
     async def _update(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A member that nothing is known of came in before the state did: from a snapshot of another cluster, say."""
+        """Set `share_keys`. A member may have no record, such as after a restore from another cluster."""
         node_id = ctx.fields["node_id"]
         stored = await view.get(f"{NODES}/{node_id}")
         if stored is None and all(member.node_id != node_id for member in self._place.members()):
@@ -225,8 +223,7 @@ class _Nodes:
 
 
 class _Join:
-    """`sys/join`: a token is redeemed. Reached through `Core.serve_unauthenticated`, for who asks has no other
-    token."""
+    """`sys/join`: redeems a join token. Called through `Core.serve_unauthenticated`: the caller has no other token."""
 
     type = "join"
     help = "Admits a node that has a join token to the cluster."
@@ -287,15 +284,15 @@ class _Join:
             raise FailedPrecondition(f"the join token expired at {rfc3339(record.expires)}: create a new one")
         if record.node_id not in ("", node_id):
             raise PermissionDenied(f"the join token is only valid for node {record.node_id}", details={})
-        strange = [host for host in hosts if record.hosts and host not in record.hosts]
-        if strange:
+        disallowed = [host for host in hosts if record.hosts and host not in record.hosts]
+        if disallowed:
             raise PermissionDenied(
-                f"the join token does not allow a certificate for {strange[0]}, an address of the new node"
+                f"the join token does not allow a certificate for {disallowed[0]}, an address of the new node"
             )
         return record
 
     async def _check_free(self, ctx: HandlerContext, view: StorageView, node_id: str, hosts: Sequence[str]) -> None:
-        """A certificate that names a member, or a member's host, would let its holder pose as that member."""
+        """Reject an id or host that belongs to a member: the certificate would allow impersonating that member."""
         members = self._place.members()
         if any(member.node_id == node_id for member in members):
             raise FailedPrecondition(f"{node_id} is a member: choose an id that was never used")
@@ -309,7 +306,7 @@ class _Join:
             if ctx.data[field] in taken:
                 raise FailedPrecondition(f"{field} is already used by a member", details={"field": field})
         held = {as_compared(parse_address(address).host) for address in taken}
-        if as_compared(node_id) in held:  # the certificate names the id as a host, too
+        if as_compared(node_id) in held:  # the certificate also lists the id as a host name
             raise FailedPrecondition(f"{node_id} is the host of a member: choose another id")
         held |= {as_compared(member.node_id) for member in members}
         for host in hosts:

@@ -1,4 +1,4 @@
-"""What requests about joining name (node ids, hosts, addresses, keys), checked field by field. Pure."""
+"""Validates the parameters of join requests: node ids, hosts, addresses and keys."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HOSTS_MAX = 16
 
 
 def node_id_of(text: str, *, field: str = "node_id", empty_ok: bool = False) -> str:
-    """A node id. empty_ok: whether it may be left out. Raises InvalidArgument."""
+    """Validate and return a node id. empty_ok: whether it may be empty. Raises InvalidArgument."""
     if not text and empty_ok:
         return ""
     if not NODE_ID_PATTERN.fullmatch(text) or text == "ca":
@@ -37,7 +37,7 @@ class Hosts(Texts):
     kind: ClassVar[str] = "list of hosts"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
+        """Parse the value into a tuple of hosts. Raises InvalidArgument."""
         try:
             return tuple(
                 parse_address(f"[{text}]:1" if ":" in text else f"{text}:1").host for text in super().read(value, name)
@@ -47,7 +47,7 @@ class Hosts(Texts):
 
 
 def secret_of(data: Mapping[str, Any]) -> bytes:
-    """The secret of a join token. Raises InvalidArgument."""
+    """Return the join token's secret from the request. Raises InvalidArgument."""
     try:
         secret = bytes.fromhex(data["secret"])
     except ValueError:
@@ -58,7 +58,7 @@ def secret_of(data: Mapping[str, Any]) -> bytes:
 
 
 def public_key_of(data: Mapping[str, Any]) -> ec.EllipticCurvePublicKey:
-    """The key that a certificate request is for, and is signed with. Raises InvalidArgument."""
+    """Return the CSR's public key after verifying the CSR's signature. Raises InvalidArgument."""
     try:
         request = x509.load_der_x509_csr(base64.b64decode(data["certificate_request"], validate=True))
         genuine, key = request.is_signature_valid, request.public_key()
@@ -70,7 +70,7 @@ def public_key_of(data: Mapping[str, Any]) -> ec.EllipticCurvePublicKey:
 
 
 def address_of(data: Mapping[str, Any], field: str) -> Address:
-    """An address that others can dial. Raises InvalidArgument."""
+    """Parse an address that other machines can connect to. Raises InvalidArgument."""
     try:
         address = parse_address(data[field])
     except ValueError as error:
@@ -90,8 +90,7 @@ def is_ip(host: str) -> bool:
 
 
 def as_compared(host: str) -> str:
-    """A host as TLS compares it: names without regard to case, and to a dot at their end; IPv4 mapped into IPv6 as it
-    is."""
+    """Normalize a host for comparison: lower-case a name, strip its trailing dot, and unwrap an IPv4-mapped address."""
     if is_ip(host):
         address = ipaddress.ip_address(host)
         mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
@@ -100,5 +99,5 @@ def as_compared(host: str) -> str:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether a host is the machine itself."""
+    """Return whether a host is localhost or a loopback address."""
     return as_compared(host) == "localhost" or (is_ip(host) and ipaddress.ip_address(host).is_loopback)

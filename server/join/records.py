@@ -1,9 +1,10 @@
-"""What is stored for joins by token, below `cluster/join/`: encrypted like everything else, and never replicated to
-another cluster, for it is this cluster's identity.
+"""The stored records for joining, under `cluster/join/`.
 
-    ca                 the cluster CA's certificate and private key, if it was imported
+They are encrypted, and are never replicated to another cluster because they are this cluster's identity.
+
+    ca                 the cluster CA's certificate and private key, if imported
     tokens/<id>        a join token; <id> is the hash of its secret
-    nodes/<node id>    a node that was let in: as a founder, by hand or by a token
+    nodes/<node id>    an admitted node: a founding member, or added manually or with a token
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ NODES = "nodes"
 
 
 class StoredCa(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """PEM, both."""
+    """The cluster CA's certificate and private key, both in PEM."""
 
     certificate: bytes
     private_key: bytes
@@ -31,11 +32,13 @@ class StoredCa(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class StoredToken(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """node_id: the only id that may use it; empty for any new one.
-    hosts: the only hosts that the certificate may name; empty for those of the node's addresses.
-    voter: promoted when it has caught up.
-    share_keys: see StoredNode.
-    used_by: the node that used it.
+    """A stored join token.
+
+    node_id: the only id that may use the token; empty allows any new id.
+    hosts: the only hosts that the certificate may include; empty allows those of the node's addresses.
+    voter: whether the node is promoted once it has caught up.
+    share_keys: whether members may send the root key to the node.
+    used_by: the node that redeemed the token.
     """
 
     created: datetime
@@ -49,7 +52,7 @@ class StoredToken(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class StoredNode(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """share_keys: whether members may hand the root key to this node."""
+    """An admitted node. share_keys: whether members may send the root key to it."""
 
     joined: datetime
     share_keys: bool
@@ -60,10 +63,10 @@ R = TypeVar("R", StoredCa, StoredToken, StoredNode)
 
 
 def encode(record: StoredCa | StoredToken | StoredNode) -> bytes:
-    """A record as it is stored."""
+    """Encode a record for storage."""
     return msgspec.msgpack.encode(record)
 
 
 def decode(stored: bytes, form: type[R]) -> R:
-    """A stored record. Raises Corruption."""
+    """Decode a stored record. Raises Corruption."""
     return decode_record(stored, form, "a record about joining nodes")

@@ -1,4 +1,4 @@
-"""What a node has to do with nodes that join by token: the paths, whom it trusts with the root key."""
+"""Connects the join paths to a node, and decides which members may receive the root key."""
 
 from __future__ import annotations
 
@@ -21,8 +21,11 @@ ADMITTED_TIMEOUT_S = 10.0
 
 
 class Joining:
-    """Of one node. api_ca: the CA that signed the API port's certificate; None when it is not at hand. barrier: the
-    open barrier; raises Sealed."""
+    """One node's join service.
+
+    api_ca: the CA that signed the API certificate, or None if it is not in the bundle.
+    barrier: returns the unsealed barrier, or raises Sealed.
+    """
 
     def __init__(
         self,
@@ -50,20 +53,23 @@ class Joining:
         return [peer.member for peer in self._consensus.status().peers]
 
     def bootstrap(self, txn: Transaction) -> None:
-        """The members that found the cluster may have its keys."""
+        """Record the founding members as trusted with the root key."""
         for member in self._members():
             txn.put(_path(member.node_id), self._trusted())
 
     async def trusts(self, node_id: str) -> bool:
-        """Whether a member may be handed the root key: only one of which the keys' holders have said so, in a record
-        that a member without the keys can remove and cannot make."""
+        """Return whether a member may receive the root key.
+
+        This requires an encrypted record, which a member without the keys could delete but cannot forge.
+        """
         stored = await Transaction(self._consensus, self._barrier()).get(_path(node_id))
         return stored is not None and decode(stored, StoredNode).share_keys
 
     async def admitted(self, node_id: str) -> None:
-        """An operator has added this member by hand: trust it, unless a record says otherwise. On the leader.
+        """On the leader, trust a manually added member with the root key, unless it already has a record.
 
-        Raises what `propose` raises; the member is one already then, and adding it again does this again."""
+        Raises the errors of `propose`. The node is then already a member, and adding it again retries this step.
+        """
         for _ in range(ATTEMPTS_MAX):
             txn = Transaction(self._consensus, self._barrier())
             if await txn.get(_path(node_id)) is not None:

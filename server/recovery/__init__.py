@@ -1,1 +1,1 @@
-"""After a quorum that is lost for good: `holdfastd recover`."""
+"""`holdfastd recover`: recovery from permanent quorum loss."""

@@ -1,4 +1,4 @@
-"""`holdfastd recover`: see what stopped nodes' folders hold, and make a new cluster of the best one."""
+"""`holdfastd recover`: inspects the data folders of stopped nodes and restarts the cluster from the best log."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ _FORMAT = click.option(
 
 @click.group()
 def recover() -> None:
-    """Go on after a majority of the nodes is lost for good. For stopped nodes only.
+    """Recover a cluster that permanently lost a majority of its nodes. Stop all nodes first.
 
-    Everything acknowledged that the survivors have is kept. What only the lost nodes had is lost. If the lost nodes can
-    come back, bring them back instead.
+    Every acknowledged write that a survivor has is preserved. Writes that only the lost nodes had are lost. If the lost
+    nodes can be restarted, do that instead.
 
     \b
     Example:
@@ -55,7 +55,7 @@ def recover() -> None:
 def inspect(data_dir: Path, out: Path | None, style: str) -> None:
     """Read a stopped node's folder, and write a report to compare with those of other machines.
 
-    The report holds no secret and no ciphertext: positions, digests and members.
+    The report contains log positions, digests and members, but no secrets or ciphertext.
 
     \b
     Example:
@@ -77,7 +77,7 @@ def inspect(data_dir: Path, out: Path | None, style: str) -> None:
 @_REPORTS
 @_FORMAT
 def plan(data_dirs: tuple[Path, ...], reports: tuple[Path, ...], style: str) -> None:
-    """Compare all survivors: who has what, who is the best, what is lost. Changes nothing.
+    """Compare the survivors' logs, and show the best one and what may be lost. Changes nothing.
 
     \b
     Examples:
@@ -90,8 +90,8 @@ def plan(data_dirs: tuple[Path, ...], reports: tuple[Path, ...], style: str) -> 
     from holdfast.server.recovery.report import plan_data, plan_text
 
     harden()
-    made = compare(data_folders.gather(data_dirs, reports))
-    _show(style, plan_data(made), lambda: plan_text(made))
+    recovery_plan = compare(data_folders.gather(data_dirs, reports))
+    _show(style, plan_data(recovery_plan), lambda: plan_text(recovery_plan))
 
 
 @recover.command()
@@ -118,8 +118,8 @@ def apply(
 ) -> None:
     """Make the survivor with the best log the only member of the cluster.
 
-    Its data folder must be one of those named; the other survivors can be folders or reports. It is refused while any
-    other member answers at its address.
+    That node's data folder must be given with --data-dir; other survivors can be given as folders or reports. The
+    command fails while any other member accepts connections.
 
     \b
     Examples:
@@ -169,7 +169,7 @@ def _check_address(field: str, address: str) -> None:
 
 
 def _confirm(text: str, cluster_name: str, given: str | None) -> None:
-    """Raises FailedPrecondition unless the cluster's name is given."""
+    """Raise FailedPrecondition unless the user confirms with the cluster's name."""
     if given is None and not sys.stdin.isatty():
         raise FailedPrecondition(
             f"{text} Nothing was done, because there is no terminal to prompt on. Add --confirm {cluster_name}"

@@ -1,7 +1,7 @@
-"""Recovering a cluster from a lost quorum, as far as files go: stopped nodes' data folders and the reports about them.
+"""The file handling of quorum recovery: the data folders of stopped nodes and the reports about them.
 
-What is compared and decided is in `cluster/raft/recovery.py`; this holds the folders, so that no node runs meanwhile,
-and looks at every byte of them first.
+This module locks the folders so that no node starts meanwhile, and reads them completely to detect damage.
+`cluster/raft/recovery.py` compares the logs and decides.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ from holdfast.storage.rocksdb_home import RocksHome
 REPORT_FORMAT = "holdfast recovery report, format 1"
 REPORT_BYTES_MAX = 64 * 1024 * 1024
 RESTORE_FOLDER = "restore"
-"""Where in a data folder the snapshot files of restores are."""
+"""The subfolder of a data folder that holds the snapshot files of restores."""
 
 GIVE_UP_RESTORE = "--give-up-restore"
-"""The option that gives up a restore whose snapshot file is nowhere any more."""
+"""The option that abandons a restore whose snapshot file is lost."""
 
 PROBE_TIMEOUT_S = 2.0
-"""How long a member that is to be given up has to accept a connection."""
+"""The connection timeout when checking that a lost member is really down."""
 
 
 class _Report(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -53,7 +53,7 @@ class _Report(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 @dataclass
 class Stopped:
-    """A stopped node's folder, held and open."""
+    """A stopped node's data folder, locked and open."""
 
     data_dir: Path
     journal: Journal
@@ -62,11 +62,12 @@ class Stopped:
 
 @contextmanager
 def opened(data_dir: Path) -> Iterator[Stopped]:
-    """Hold a stopped node's folder and read all of it. Like the node itself at start, this finishes or undoes what a
-    crash cut short; it changes nothing else.
+    """Lock a stopped node's folder and read all of it.
 
-    Raises FailedPrecondition when this is not the folder of a node that took part in a cluster, ConfigError when a node
-    runs on it, and Corruption when a part of it is damaged."""
+    Like a starting node, this completes or rolls back an operation that a crash interrupted; it changes nothing else.
+    Raises FailedPrecondition if the folder is not a cluster member's, ConfigError if a node is running on it, and
+    Corruption if it is damaged.
+    """
     if not (data_dir / "journal").is_dir() or not (data_dir / identity.FILE).is_file():
         raise FailedPrecondition(f"{data_dir} is not the data folder of a node (it lacks journal or {identity.FILE})")
     owner_uid = data_dir.stat().st_uid
@@ -90,7 +91,7 @@ def opened(data_dir: Path) -> Iterator[Stopped]:
             machine = StateMachine(home.store)
             reconcile(journal, machine)
             for _ in home.store.scan(b""):
-                pass  # reading is what checks it
+                pass  # reading verifies the checksums
         except Fatal as error:
             raise type(error)(f"{data_dir} ({owner.node_id}): {error.message}. Recover without this node") from error
         yield Stopped(
@@ -104,29 +105,29 @@ def opened(data_dir: Path) -> Iterator[Stopped]:
 
 
 def snapshot_files(folder: Path) -> list[str]:
-    """The SHA-256 of the snapshot files of restores that are here under their names, whole and undamaged."""
-    found: list[str] = []
+    """Return the SHA-256 digests of the intact, correctly named snapshot files in the folder."""
+    digests: list[str] = []
     for path in sorted(folder.glob(f"*{SUFFIX}")):
         try:
             with path.open("rb") as file:
                 reader = SnapshotReader(file)
                 reader.verify()
         except (OSError, SnapshotDamaged):
-            continue  # as good as none
+            continue  # treat a damaged file as missing
         if reader.digest.hex() == path.name.removesuffix(SUFFIX):
-            found.append(reader.digest.hex())
-    return found
+            digests.append(reader.digest.hex())
+    return digests
 
 
 def encode_report(survivor: Survivor) -> bytes:
-    """A report as it is written to a file: JSON that shows when it was damaged or edited."""
+    """Encode a report as JSON, with a checksum that reveals damage or edits."""
     body = msgspec.json.encode(survivor)
     report = _Report(format=REPORT_FORMAT, sha256=hashlib.sha256(body).hexdigest(), survivor=survivor)
     return msgspec.json.encode(report) + b"\n"
 
 
 def write_report(path: Path, survivor: Survivor) -> None:
-    """Raises AlreadyExists (a report is never overwritten) or StorageFailed."""
+    """Write a report. Raises AlreadyExists (a report is never overwritten) or StorageFailed."""
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with open(descriptor, "wb") as file:
@@ -140,7 +141,7 @@ def write_report(path: Path, survivor: Survivor) -> None:
 
 
 def read_report(path: Path) -> Survivor:
-    """Raises InvalidArgument for anything but a report as it was written."""
+    """Read a report. Raises InvalidArgument if it is unreadable, damaged or edited."""
     try:
         if path.stat().st_size > REPORT_BYTES_MAX:
             raise InvalidArgument(f"{path} is too large to be a recovery report")
@@ -156,13 +157,13 @@ def read_report(path: Path) -> Survivor:
 
 
 def inspect(data_dir: Path) -> Survivor:
-    """What a stopped node's folder says. Raises what `opened` raises."""
+    """Return the summary of a stopped node's folder. Raises the errors of `opened`."""
     with opened(data_dir) as stopped:
         return stopped.survivor
 
 
 def gather(data_dirs: Sequence[Path], reports: Sequence[Path]) -> list[Survivor]:
-    """All survivors, from folders and reports."""
+    """Return the survivors from the given folders and reports."""
     return [inspect(data_dir) for data_dir in data_dirs] + [read_report(path) for path in reports]
 
 
@@ -180,7 +181,7 @@ def accepts(address: str) -> bool:
 
 
 def check_silent(plan: Plan, probe: Probe = accepts) -> None:
-    """Raises FailedPrecondition when another member answers: it is not lost, or not stopped, and may serve."""
+    """Raise FailedPrecondition if another member accepts connections, because it may still be serving requests."""
     others = [member for member in plan.best.members if member.node_id != plan.best.node_id]
     alive = [member for member in others if probe(member.cluster_address)]
     if alive:
@@ -192,9 +193,9 @@ def check_silent(plan: Plan, probe: Probe = accepts) -> None:
 
 
 def check_complete(plan: Plan, data_dir: Path) -> None:
-    """Raises FailedPrecondition when the best survivor would wait for ever for the file of a restore."""
+    """Raise FailedPrecondition if the best survivor lacks the snapshot file of a pending restore."""
     for sha256, holders in plan.lacking:
-        place = data_dir / RESTORE_FOLDER / (sha256 + SUFFIX)
+        destination = data_dir / RESTORE_FOLDER / (sha256 + SUFFIX)
         source = (
             f"{' or '.join(holders)} has it: copy it from {RESTORE_FOLDER}/ of that data folder"
             if holders
@@ -205,14 +206,14 @@ def check_complete(plan: Plan, data_dir: Path) -> None:
         raise FailedPrecondition(
             f"the log of {plan.best.node_id} holds a restore that was not applied yet, and its data folder"
             f" lacks the snapshot file (SHA-256 {sha256}), so the node would wait for the file forever."
-            f" Nothing was done. {source} to {place}, readable for the node's user, and run this"
+            f" Nothing was done. {source} to {destination}, readable for the node's user, and run this"
             f" again{otherwise}"
         )
 
 
 @dataclass(frozen=True)
 class Recovered:
-    """What was done: to whose folder, and the membership that it has now."""
+    """The result of a recovery: the folder that was changed, and its new membership."""
 
     plan: Plan
     data_dir: Path
@@ -231,17 +232,21 @@ def apply(
     probe: Probe = accepts,
     give_up_restore: bool = False,
 ) -> Recovered:
-    """Form a new membership from the best survivor, whose folder must be among `data_dirs`. All the folders are held
-    from the comparison to the end. cluster_address, api_address: the node's new addresses; empty to keep them.
-    confirm: is shown the plan, and raises to stop. give_up_restore: see `recovery.plan`.
+    """Make the best survivor the only member. Its folder must be in `data_dirs`; all folders stay locked throughout.
 
-    Raises what `opened`, `recovery.plan`, `check_complete` and `check_silent` raise."""
+    cluster_address, api_address: the node's new addresses; empty keeps the current ones.
+    confirm: receives the plan, and raises to abort.
+    give_up_restore: see `recovery.plan`.
+
+    Raises the errors of `opened`, `recovery.plan`, `check_complete` and `check_silent`.
+    """
     with ExitStack() as held:
         stopped = [held.enter_context(opened(data_dir)) for data_dir in data_dirs]
         plan = recovery.plan(
-            [one.survivor for one in stopped] + [read_report(path) for path in reports], give_up_restore=give_up_restore
+            [node.survivor for node in stopped] + [read_report(path) for path in reports],
+            give_up_restore=give_up_restore,
         )
-        best = next((one for one in stopped if one.survivor is plan.best), None)
+        best = next((node for node in stopped if node.survivor is plan.best), None)
         if best is None:
             raise FailedPrecondition(
                 f"{plan.best.node_id} has the best log, and its data folder is not here: run this on its machine, with "

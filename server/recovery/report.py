@@ -1,4 +1,4 @@
-"""How a recovery is shown: a table and sentences for people, plain data for programs. Pure."""
+"""Formats recovery reports and plans, as text and as JSON data."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _GAP = "   "
 
 
 def survivor_data(survivor: Survivor) -> dict[str, Any]:
-    """A survivor's facts, without the digests that only the comparison needs."""
+    """Return a survivor as JSON data, without the digests that only the comparison needs."""
     return {
         "node_id": survivor.node_id,
         "cluster_name": survivor.cluster_name,
@@ -33,7 +33,7 @@ def survivor_data(survivor: Survivor) -> dict[str, Any]:
 
 
 def plan_data(plan: Plan) -> dict[str, Any]:
-    """A plan as data."""
+    """Return a plan as JSON data."""
     undecided = plan.undecided
     return {
         "cluster_name": plan.best.cluster_name,
@@ -61,12 +61,12 @@ def plan_data(plan: Plan) -> dict[str, Any]:
 
 
 def recovered_data(done: Recovered) -> dict[str, Any]:
-    """What was done, as data."""
+    """Return the result of a recovery as JSON data."""
     return {**plan_data(done.plan), "data_dir": str(done.data_dir), "configuration_index": done.index}
 
 
 def survivor_text(survivor: Survivor) -> str:
-    """A survivor for people."""
+    """Format a survivor as a table."""
     rows: list[tuple[str, object]] = [
         ("Cluster", survivor.cluster_name),
         ("Node", survivor.node_id),
@@ -80,7 +80,7 @@ def survivor_text(survivor: Survivor) -> str:
 
 
 def plan_text(plan: Plan) -> str:
-    """A plan for people."""
+    """Format a plan as a table and a summary."""
     voters = sum(standing.role == "voter" for standing in plan.standings)
     best = plan.best
     headings = ("Node", "Role", "Log Ends At", "Term", "Committed", "Missing", "Dropped", "")
@@ -140,7 +140,7 @@ def _possibly_lost(plan: Plan) -> str:
 
 
 def question(plan: Plan) -> str:
-    """What is said before the confirmation is asked for."""
+    """Return the warning that precedes the confirmation prompt."""
     restore = f"Given up for good: {_restore_given_up(plan)}. " if plan.given_up_from else ""
     return (
         f"{restore}{plan.best.node_id} becomes the only member of {plan.best.cluster_name}. This cannot be undone. "
@@ -149,7 +149,7 @@ def question(plan: Plan) -> str:
 
 
 def recovered_text(done: Recovered) -> str:
-    """What to do next, in order."""
+    """Format the operator's next steps after a recovery."""
     best = done.plan.best.node_id
     others = [standing.survivor.node_id for standing in done.plan.standings if standing.survivor is not done.plan.best]
     steps: list[str] = [

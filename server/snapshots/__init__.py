@@ -1,1 +1,1 @@
-"""Scheduled snapshots: when, and where they are kept."""
+"""Scheduled snapshots and their storage targets."""

@@ -1,7 +1,7 @@
-"""Snapshots in an S3-compatible store, by boto3 (the extra `aws`), which finds its credentials by itself.
+"""Stores snapshots in an S3-compatible store with boto3 (the `aws` extra) and its default credential chain.
 
-Big files go up in parts. What is there is read back and hashed, whatever checksums the store knows. No error here
-quotes what the store or the library said beyond its code: requests are signed, and their texts may contain keys.
+Large files use multipart upload. Each upload is read back and hashed, regardless of the store's own checksums. Errors
+include only the store's error code, because messages about signed requests may contain keys.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ T = TypeVar("T")
 
 
 class S3Target:
-    """A bucket and a prefix."""
+    """A snapshot target at a bucket and prefix."""
 
     def __init__(self, bucket: str, prefix: str, settings: S3Settings) -> None:
-        """Raises ConfigError when boto3 is missing or the settings do not make a client."""
+        """Create the S3 client. Raises ConfigError if boto3 is missing or the settings are invalid."""
         try:
             boto3 = importlib.import_module("boto3")
             core = importlib.import_module("botocore.config")
@@ -43,7 +43,7 @@ class S3Target:
                 "snapshots.target: an S3 store needs boto3: pip install 'holdfast-secrets[aws]'"
             ) from None
         for name in ("boto3", "botocore", "s3transfer", "urllib3"):
-            logging.getLogger(name).setLevel(logging.WARNING)  # below, they log headers with signatures
+            logging.getLogger(name).setLevel(logging.WARNING)  # lower levels log signed headers
         self._bucket = bucket
         self._prefix = f"{prefix}/" if prefix else ""
         self._parts = transfer.TransferConfig(
@@ -60,7 +60,7 @@ class S3Target:
                     retries={"max_attempts": ATTEMPTS, "mode": "standard"},
                     connect_timeout=CONNECT_S,
                     read_timeout=READ_S,
-                    # Not every store knows the newer checksums; `_add_digest` adds the one that all know.
+                    # Not every store supports the newer checksums; `_add_digest` adds Content-MD5 instead.
                     request_checksum_calculation="when_required",
                     response_checksum_validation="when_required",
                 ),
@@ -74,22 +74,20 @@ class S3Target:
 
     @property
     def label(self) -> str:
-        """See Target."""
         return f"s3://{self._bucket}/{self._prefix}".removesuffix("/")
 
     def stored(self, cluster_id: str) -> list[Stored]:
-        """See Target."""
 
         def listed() -> list[dict[str, Any]]:
             pages = self._client.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix)
             return [entry for page in pages for entry in page.get("Contents", ())]
 
-        found = self._translated("list", listed)
-        names = ((str(entry["Key"]).removeprefix(self._prefix), int(entry["Size"])) for entry in found)
+        entries = self._translated("list", listed)
+        names = ((str(entry["Key"]).removeprefix(self._prefix), int(entry["Size"])) for entry in entries)
         return newest_first([read_name(name, size, cluster_id) for name, size in names])
 
     def store(self, file: Path, name: str, sha256: bytes) -> None:
-        """See Target. What does not come back as it was put there is removed."""
+        """Upload a file, read it back, and delete it if the hash differs."""
         key = self._prefix + name
         self._translated("upload", lambda: self._client.upload_file(str(file), self._bucket, key, Config=self._parts))
         if self._translated("read back", lambda: self._hash(key)) != sha256:
@@ -107,17 +105,16 @@ class S3Target:
         return digest.digest()
 
     def remove(self, name: str) -> None:
-        """See Target."""
         self._translated("remove", lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
 
     def _translated(self, what: str, act: Callable[[], T]) -> T:
-        """Act, with errors that quote nothing."""
+        """Call `act`, and convert its errors to Unavailable without quoting their messages."""
         try:
             return act()
         except (self._errors.ClientError, self._upload_failed) as error:
             cause = error if isinstance(error, self._errors.ClientError) else error.__context__
-            answer = getattr(cause, "response", {})
-            code = str(answer.get("Error", {}).get("Code", "unknown"))
+            response = getattr(cause, "response", {})
+            code = str(response.get("Error", {}).get("Code", "unknown"))
             if code == "NoSuchBucket":
                 raise Unavailable(
                     f"there is no bucket {self._bucket}: create it, or correct snapshots.target"
@@ -128,7 +125,7 @@ class S3Target:
 
 
 def _add_digest(params: dict[str, Any], **_: object) -> None:
-    """Add Content-MD5 to what is uploaded: a bucket with Object Lock takes nothing without a checksum."""
+    """Add Content-MD5 to an upload. A bucket with Object Lock rejects uploads without a checksum."""
     body, digest = params["body"], hashlib.md5(usedforsecurity=False)
     if isinstance(body, bytes | bytearray):
         digest.update(body)

@@ -1,8 +1,8 @@
-"""Snapshots by the clock. Every node runs this; only the one that leads and is unsealed acts.
+"""Saves snapshots on a schedule. The job runs on every node, but acts only on an unsealed leader.
 
-When the next one is due follows from the newest that the target has, so that a new leader, or a node that was
-restarted, goes on where the last one stopped. Each snapshot is verified by unpacking it into a scratch store, as a
-restore would, before it goes to the target, and read back from there. Only then are old ones removed.
+The next due time is derived from the newest snapshot in the target, so the schedule survives failovers and restarts.
+Each snapshot is verified by unpacking it into a scratch store, then uploaded and read back. Only then are old snapshots
+deleted.
 """
 
 from __future__ import annotations
@@ -38,17 +38,21 @@ from holdfast.storage.rocksdb import RocksStore
 
 LOOK_S = 1.0
 SETTLE_S = 10.0
-"""How long a new leader waits before its first one, at most an interval: leadership may be changing hands."""
+"""How long a new leader waits before its first snapshot, in case leadership changes again. At most one interval."""
 
 BACKOFF_S_MIN = 30.0
-"""After a failure; doubled with each further one, up to the interval."""
+"""The initial backoff after a failure. It doubles with each failure, up to the interval."""
 
 _log = structlog.stdlib.get_logger(__name__)
 T = TypeVar("T")
 
 
 class SnapshotSchedule:
-    """folder: for what is not finished; emptied at start. check_room: raises NoSpace when it may not grow."""
+    """Saves, verifies and expires scheduled snapshots.
+
+    folder: holds temporary files; emptied at startup.
+    check_room: raises NoSpace if disk space is below the reserve.
+    """
 
     def __init__(
         self,
@@ -79,30 +83,30 @@ class SnapshotSchedule:
         self._backoff_s = 0.0
 
     def start(self) -> None:
-        """Remove what a crash in the middle of a snapshot left: copies of the state."""
+        """Remove temporary copies of the state that a crash during a snapshot left behind."""
         self._worker.submit(self._empty_folder)
 
     def stop(self) -> None:
-        """Act no more. May be called again, and without `start`."""
+        """Stop the worker thread. Idempotent, and safe without `start`."""
         self._worker.shutdown(wait=False)
 
     @property
     def label(self) -> str:
-        """Where they are kept."""
+        """The target's display name."""
         return self._target.label
 
     async def stored(self) -> list[Stored]:
-        """What the target has of this cluster, the newest first. Raises Unavailable."""
+        """Return this cluster's snapshots in the target, newest first. Raises Unavailable."""
         cluster_id = self._seal.status().cluster_id
         return await self._work(lambda: self._target.stored(cluster_id))
 
     async def _work(self, job: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, job)
 
-    # When
+    # Scheduling
 
     async def step(self) -> float:
-        """Save one if it is due: a step of a LeaderLoop."""
+        """Save a snapshot if one is due. This is a LeaderLoop step."""
         led, self._leads = self._leads, bool(self._consensus.reign()) and not self._seal.sealed
         if not self._leads:
             return LOOK_S
@@ -121,7 +125,7 @@ class SnapshotSchedule:
         except HoldfastError as error:
             self._failed(error)
             if isinstance(error, NoSpace):
-                self._backoff_s = 0.0  # put off, and looked at again soon
+                self._backoff_s = 0.0  # do not increase the backoff: space may be freed soon
         except Exception:
             self._failed(Unavailable("the scheduled snapshot failed unexpectedly: see the log"))
             raise
@@ -131,7 +135,7 @@ class SnapshotSchedule:
         now_s = self._runtime.wall_clock()
         if self._newest_s is None:
             stored = await self.stored()
-            # A time that is yet to come (another node's clock, or this one's set back) counts as this moment.
+            # Treat a future timestamp (clock skew, or a clock that was set back) as now.
             self._newest_s = min(stored[0].created_s, now_s) if stored else float("-inf")
         return now_s >= self._newest_s + self.settings.interval_s
 
@@ -144,7 +148,7 @@ class SnapshotSchedule:
             "scheduled_snapshot_failed", reason=error.reason, message=error.message, next_attempt_s=self._backoff_s
         )
 
-    # One snapshot
+    # Saving a snapshot
 
     async def _save_one(self) -> None:
         began_s = self._runtime.monotonic()
@@ -154,7 +158,7 @@ class SnapshotSchedule:
             metadata, sha256 = await self._write(partial)
             try:
                 await self._verify(partial)
-            except Fatal as error:  # of the scratch store or the file, not of the state
+            except Fatal as error:  # concerns the scratch store or the file, not the node's state
                 raise Unavailable(f"the snapshot could not be verified: {error.message}") from error
             name = name_of(metadata)
             await self._work(lambda: self._target.store(partial, name, sha256))
@@ -180,11 +184,11 @@ class SnapshotSchedule:
         file = await self._work(lambda: partial.open("wb"))
         try:
             async with aclosing(self._maker.make()) as parts:
-                async for made in parts:
+                async for part in parts:
                     self._check_room()
-                    metadata = made.metadata
-                    digest.update(made.data)
-                    await self._work(lambda data=made.data: file.write(data))  # type: ignore[misc]
+                    metadata = part.metadata
+                    digest.update(part.data)
+                    await self._work(lambda data=part.data: file.write(data))  # type: ignore[misc]
             await self._work(file.flush)
             await self._work(lambda: os.fsync(file.fileno()))
         finally:
@@ -193,7 +197,7 @@ class SnapshotSchedule:
         return metadata, digest.digest()
 
     async def _verify(self, partial: Path) -> None:
-        """Unpack the file, as a restore would, and count what the scratch store then holds. Raises Corruption."""
+        """Unpack the file as a restore would, and check the number of records. Raises Corruption."""
         await self._work(lambda: read_head(partial))
         scratch = self._folder / "scratch"
         store = await self._work(lambda: RocksStore.open(scratch))
@@ -234,5 +238,5 @@ class SnapshotSchedule:
 
 
 def target_of(settings: SnapshotSettings) -> Target:
-    """Where the settings want snapshots kept. Raises ConfigError."""
+    """Create the configured target. Raises ConfigError."""
     return FolderTarget(Path(settings.target)) if settings.bucket is None else S3Target(*settings.bucket, settings.s3)

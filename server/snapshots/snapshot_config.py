@@ -1,4 +1,4 @@
-"""The section `snapshots` of node.yaml: snapshots by the clock."""
+"""The `snapshots` section of node.yaml, which configures scheduled snapshots."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ KEEP_MAX = 100_000
 
 
 class S3Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Of an S3-compatible store. Credentials come from where AWS tools look (environment, ~/.aws, the machine's role).
+    """Settings of an S3-compatible store. Credentials come from the default AWS credential chain.
 
-    endpoint: empty for AWS itself. path_style: the bucket stands in the path of the address, not in its host name.
-    ca_file: certificates to trust in place of the system's.
+    endpoint: empty for AWS.
+    path_style: whether the bucket is in the URL path instead of the host name.
+    ca_file: CA certificates to trust instead of the system's.
     """
 
     endpoint: str = ""
@@ -27,12 +28,12 @@ class S3Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class SnapshotSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """When the leader saves snapshots, where to, and how many are kept.
+    """The schedule, target and retention of snapshots.
 
     target: a folder, or s3://bucket/prefix.
-    interval: a duration.
-    keep: how many; the newest always stays.
-    keep_for: a duration after which they go all the same; empty for none.
+    interval: the time between snapshots.
+    keep: the number of snapshots retained. The newest is never deleted.
+    keep_for: the maximum age of a snapshot; empty for no limit.
     """
 
     target: str
@@ -43,12 +44,12 @@ class SnapshotSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
     @property
     def interval_s(self) -> float:
-        """`interval` in seconds. Raises ValueError when it is none."""
+        """`interval` in seconds. Raises ValueError if it is not a duration."""
         return seconds(self.interval)
 
     @property
     def keep_for_s(self) -> float | None:
-        """`keep_for` in seconds. Raises ValueError when it is none."""
+        """`keep_for` in seconds, or None if unset. Raises ValueError if it is not a duration."""
         return None if self.keep_for == "" else seconds(self.keep_for)
 
     @property
@@ -61,7 +62,7 @@ class SnapshotSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
 
 def placed(settings: SnapshotSettings | None, folder: Path) -> SnapshotSettings | None:
-    """With relative paths beginning at the folder of node.yaml."""
+    """Return the settings with relative paths resolved against `folder`."""
     if settings is None or not settings.target:
         return settings
     s3 = settings.s3
@@ -72,7 +73,7 @@ def placed(settings: SnapshotSettings | None, folder: Path) -> SnapshotSettings 
 
 
 def problems(settings: SnapshotSettings | None) -> list[tuple[str, str]]:
-    """(field, problem) of what is wrong in the section."""
+    """Return (field, problem) for every validation failure in the section."""
     if settings is None:
         return []
     found: list[tuple[str, str]] = []

@@ -1,8 +1,8 @@
-"""Where scheduled snapshots are kept: a folder (here) or an S3-compatible store (`s3.py`); and their names.
+"""The interface of snapshot targets, the folder target, and snapshot file names. `s3.py` has the S3 target.
 
     holdfast-<first 8 digits of the cluster id>-<time, UTC>-<Raft index>.hfsnap
 
-Snapshots of other clusters in the same place are never listed and never removed.
+Other clusters' snapshots in the same target are never listed or deleted.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ _NAME = re.compile(r"holdfast-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-([0-9]{1,20})" 
 _TIME = "%Y%m%dT%H%M%SZ"
 READ_BYTES = 1024 * 1024
 UNFINISHED_S = 24 * 3600.0
-"""A file that was begun so long before the one that is stored, in seconds, will not be finished."""
+"""The age in seconds at which a partial file counts as abandoned."""
 
 
 @dataclass(frozen=True)
 class Stored:
-    """A snapshot in its place. created_s: Unix time."""
+    """A snapshot in a target. created_s: Unix time."""
 
     name: str
     size: int
@@ -39,34 +39,34 @@ class Stored:
 
 
 class Target(Protocol):
-    """A place for snapshots. All methods block and raise Unavailable."""
+    """Storage for snapshots. All methods block, and raise Unavailable on failure."""
 
     @property
     def label(self) -> str:
-        """The place, for people."""
+        """The target's display name."""
         ...
 
     def stored(self, cluster_id: str) -> list[Stored]:
-        """The cluster's snapshots, the newest first."""
+        """Return the cluster's snapshots, newest first."""
         ...
 
     def store(self, file: Path, name: str, sha256: bytes) -> None:
-        """Put a file there, and see that what the place gives back has this SHA-256."""
+        """Store a file, then read it back and verify its SHA-256."""
         ...
 
     def remove(self, name: str) -> None:
-        """Remove a snapshot, if it is there."""
+        """Delete a snapshot if it exists."""
         ...
 
 
 def name_of(metadata: SnapshotMetadata) -> str:
-    """The name of a snapshot."""
+    """Return the file name for a snapshot."""
     created = datetime.fromisoformat(metadata.created).astimezone(UTC)
     return f"holdfast-{metadata.cluster_id[:8]}-{created.strftime(_TIME)}-{metadata.index}{SUFFIX}"
 
 
 def read_name(name: str, size: int, cluster_id: str) -> Stored | None:
-    """What a name says; None for a name that is not of this cluster's snapshots."""
+    """Parse a file name. Return None if it is not a snapshot of this cluster."""
     match = _NAME.fullmatch(name)
     if match is None or match[1] != cluster_id[:8]:
         return None
@@ -78,21 +78,21 @@ def read_name(name: str, size: int, cluster_id: str) -> Stored | None:
 
 
 def newest_first(found: Sequence[Stored | None]) -> list[Stored]:
-    """In order; without what is none."""
+    """Sort snapshots newest first, and drop None entries."""
     return sorted((one for one in found if one is not None), key=lambda one: (one.created_s, one.index), reverse=True)
 
 
 def outdated(stored: Sequence[Stored], *, keep: int, keep_for_s: float | None, now_s: float) -> list[Stored]:
-    """What is to be removed of snapshots that are in order. Never the first, whatever its age."""
+    """Return the snapshots to delete from a list sorted newest first. The newest is always retained."""
     return [
-        one
-        for place, one in enumerate(stored)
-        if place > 0 and (place >= keep or (keep_for_s is not None and now_s - one.created_s > keep_for_s))
+        snapshot
+        for position, snapshot in enumerate(stored)
+        if position > 0 and (position >= keep or (keep_for_s is not None and now_s - snapshot.created_s > keep_for_s))
     ]
 
 
 def sha256_of(file: BinaryIO) -> bytes:
-    """The SHA-256 of what is left of an open file."""
+    """Return the SHA-256 of the rest of an open file."""
     digest = hashlib.sha256()
     while data := file.read(READ_BYTES):
         digest.update(data)
@@ -100,18 +100,16 @@ def sha256_of(file: BinaryIO) -> bytes:
 
 
 class FolderTarget:
-    """A folder, made when it is first needed."""
+    """A snapshot target in a local folder, which is created on first use."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     @property
     def label(self) -> str:
-        """See Target."""
         return str(self._folder)
 
     def stored(self, cluster_id: str) -> list[Stored]:
-        """See Target."""
         try:
             if not self._folder.exists():
                 return []
@@ -120,7 +118,6 @@ class FolderTarget:
             raise self._failed(error) from error
 
     def store(self, file: Path, name: str, sha256: bytes) -> None:
-        """See Target."""
         temporary = self._folder / f".{name}.partial"
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -141,13 +138,12 @@ class FolderTarget:
             raise self._failed(error) from error
 
     def _remove_unfinished(self, before_s: float) -> None:
-        """What a node left that ended in the middle; but not what another may be writing."""
+        """Delete abandoned partial files. Recent ones are retained, because another node may be writing them."""
         for left in self._folder.glob(".holdfast-*.partial"):
             if left.stat().st_mtime < before_s:
                 left.unlink(missing_ok=True)
 
     def remove(self, name: str) -> None:
-        """See Target."""
         try:
             (self._folder / name).unlink(missing_ok=True)
         except OSError as error:

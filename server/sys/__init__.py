@@ -1,6 +1,6 @@
-"""What operators do to a node and to its cluster, as paths of `sys/`: the same for every protocol, by `Core.handle`.
+"""The `sys/` paths for operating a node and its cluster. Every protocol reaches them through `Core.handle`.
 
-Paths, members and answers are those of Vault's API, with members of our own beside them.
+Paths, parameters and responses follow Vault's API, with additional Holdfast fields.
 """
 
 from __future__ import annotations
@@ -10,5 +10,5 @@ from holdfast.core.plugin import PathSpec
 
 
 def sys_mount(name: str, help: str, *specs: PathSpec) -> SystemMount:  # noqa: A002
-    """`sys/NAME/` with these paths, in the root namespace. They store nothing."""
+    """Create the mount `sys/NAME/` in the root namespace. It has no storage."""
     return SystemMount(f"sys/{name}/", Paths(name, help, specs), "")

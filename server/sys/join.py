@@ -1,7 +1,6 @@
-"""`sys/join/redeem`: a new machine comes with a join token and leaves as a node. On the leader.
+"""`sys/join/redeem`: redeems a join token and adds the new node as a member. Runs on the leader.
 
-It is open to unauthenticated machines. What they may cost is bounded here: so many attempts an address and all
-together.
+The path is unauthenticated, so failed attempts are rate-limited per address and in total.
 """
 
 from __future__ import annotations
@@ -31,17 +30,18 @@ from holdfast.server.join.engine import REDEEMED
 from holdfast.server.sys import sys_mount
 
 FAILURES_PER_ADDRESS, FAILURES_TOGETHER, WINDOW_S = 30, 120, 60.0
-"""How many attempts may fail in a window, from one address and from all. A secret has 256 bits: this bounds what
-attempts cost, not what they guess."""
+"""The maximum failed attempts per window, per address and in total. This limits load; a 256-bit secret cannot be
+guessed.
+"""
 
 UNDER_WAY_MAX = 4
-"""How many attempts are served at once."""
+"""The maximum number of concurrent attempts."""
 
 RETRY_S = 0.2
 
 
 class Attempts:
-    """Failed attempts of late. clock: monotonic seconds."""
+    """Limits failed and concurrent join attempts. clock: returns monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -49,7 +49,7 @@ class Attempts:
         self._under_way = 0
 
     def begin(self, host: str) -> None:
-        """Raises Overloaded when too many failed of late, or too many are under way."""
+        """Start an attempt. Raises Overloaded if too many failed recently or are in progress."""
         now_s = self._clock()
         while self._failed and now_s - self._failed[0][0] > WINDOW_S:
             self._failed.popleft()
@@ -61,14 +61,14 @@ class Attempts:
         self._under_way += 1
 
     def end(self, host: str, *, failed: bool) -> None:
-        """An attempt that had begun is over."""
+        """Finish an attempt that `begin` started."""
         self._under_way -= 1
         if failed:
             self._failed.append((self._clock(), host))
 
 
 class Redemption:
-    """serve_unauthenticated: see Core."""
+    """Serves `sys/join/redeem`. serve_unauthenticated: `Core.serve_unauthenticated`."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ class Redemption:
         self._attempts = Attempts(runtime.monotonic)
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         redeem = act(self._redeem, "Redeem a join token and add the node.", REDEEMED, guard=Guard.NOTHING)
         return [
             sys_mount(
@@ -107,16 +107,15 @@ class Redemption:
         return response
 
     async def _join(self, ctx: ActionContext) -> Response:
-        """The certificate is handed out only after the cluster has taken the node in under its id, which it does for
-        one node at a time: so no two machines get one for the same id."""
-        asked = msgspec.structs.replace(ctx.request, path="sys/join", namespace="", request_id=None)
-        answer = (await self._serve_open(asked)).data or {}
+        """Return the certificate only after the node was added, so that two machines never get one for the same id."""
+        request = msgspec.structs.replace(ctx.request, path="sys/join", namespace="", request_id=None)
+        data = (await self._serve_open(request)).data or {}
         names = ("node_id", "cluster_address", "api_address")
-        member = Member(voter=answer["voter"], **{name: ctx.data[name] for name in names})
-        return Response(data={**answer, "index": await self._add(member, ctx.timeout_s)})
+        member = Member(voter=data["voter"], **{name: ctx.data[name] for name in names})
+        return Response(data={**data, "index": await self._add(member, ctx.timeout_s)})
 
     async def _add(self, member: Member, timeout_s: float) -> int:
-        """Add the member, after the change of members that may be under way."""
+        """Add the member, retrying while another membership change is in progress."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
             remaining_s = deadline - asyncio.get_running_loop().time()

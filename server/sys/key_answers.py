@@ -1,4 +1,4 @@
-"""How `sys/rekey`, `sys/generate-root` and `sys/key-status` answer, in Vault's form with members of our own."""
+"""Builds the responses of `sys/rekey`, `sys/generate-root` and `sys/key-status`: Vault's fields and Holdfast's."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def rekey_answer(status: RekeyStatus) -> Response:
 
 
 def verified_answer(status: RekeyStatus) -> Response:
-    """How far a verification has come, and the rekey that it belongs to."""
+    """Return the progress of a verification, including the status of its rekey."""
     return Response(
         data={
             "started": bool(status.verification_nonce),
@@ -58,7 +58,7 @@ def verified_answer(status: RekeyStatus) -> Response:
 
 
 def root_answer(status: RootStatus) -> Response:
-    made = {"otp": status.otp} if status.otp else {}
+    otp = {"otp": status.otp} if status.otp else {}
     return Response(
         data={
             "started": bool(status.nonce),
@@ -70,13 +70,13 @@ def root_answer(status: RootStatus) -> Response:
             "encoded_root_token": status.encoded,
             "pgp_fingerprint": status.fingerprint,
             "otp_length": TOKEN_CHARS,
-            **made,
+            **otp,
         }
     )
 
 
 def policy_answer(policy: KeyPolicy) -> dict[str, Any]:
-    """The members of a policy that are shown as they are."""
+    """Return the fields of a rotation policy that need no conversion."""
     return {name: value for name, value in msgspec.structs.asdict(policy).items() if name != "interval_s"}
 
 

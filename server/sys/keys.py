@@ -1,6 +1,6 @@
-"""`sys/rekey`, `sys/generate-root`, `sys/rotate` and `sys/key-status`: what is done to the cluster's keys.
+"""Key management paths: `sys/rekey`, `sys/generate-root`, `sys/rotate` and `sys/key-status`.
 
-Members and answers hold shares, one-time pads and encoded tokens: nothing here logs, prints or quotes one.
+Requests and responses contain key shares, one-time pads and encoded tokens. Never log or quote them.
 """
 
 from __future__ import annotations
@@ -49,11 +49,12 @@ from holdfast.storage.envelope import ENCRYPTIONS_PER_TERM_MAX
 from holdfast.storage.transaction import Transaction
 
 ANSWER_SHARE = 0.6
-"""Which part of a call's time may go into finding out whether new shares are in force. The rest is for the answer: an
-answer that says "not known" and brings the shares is worth more than one that comes too late."""
+"""The fraction of a request's timeout spent confirming that the new shares took effect. The rest is reserved for the
+response: returning the shares with an unknown outcome is better than timing out.
+"""
 
 Recover = Callable[[str], Awaitable[bytes]]
-"""The root key, opened by the unseal provider of this name."""
+"""Decrypts the root key with the named auto-unseal provider."""
 
 _REKEY = {
     "secret_shares": Integer("The number of new key shares. Default: 5.", default=0),
@@ -85,8 +86,11 @@ _REKEY_POLICY = Operation.UPDATE, "sys/rekey/init"
 
 
 class KeyPaths:
-    """Every ceremony is of the leader. make_token: stores a root token. event: takes the name and the members of an
-    audit event."""
+    """Serves the key management paths on the leader.
+
+    make_token: stores a root token.
+    event: records an audit event, given its name and fields.
+    """
 
     def __init__(
         self,
@@ -110,7 +114,7 @@ class KeyPaths:
         consensus.on_role_change(self._role_changed)
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         read, update, delete, shares = Operation.READ, Operation.UPDATE, Operation.DELETE, Guard.SHARES
         verification = {
             read: act(self._verification, "Read the progress of the rekey.", guard=shares),
@@ -219,8 +223,8 @@ class KeyPaths:
 
     async def _rekey_recover(self, ctx: ActionContext) -> Response:
         root_key = await self._recover(ctx.data["provider"])
-        made = await self._rekey.recover(ctx.data["nonce"], root_key, answer_by=_answer_by(ctx))
-        return self._made(made, provider=ctx.data["provider"])
+        shares = await self._rekey.recover(ctx.data["nonce"], root_key, answer_by=_answer_by(ctx))
+        return self._made(shares, provider=ctx.data["provider"])
 
     def _made(self, made: NewShares, **facts: str) -> Response:
         self._event("rekey_shares_made", set_id=made.set_id, in_force=made.in_force, **facts)
@@ -261,17 +265,17 @@ class KeyPaths:
 
     async def _rotate(self, ctx: ActionContext) -> Response:
         now_ms = self._runtime.now_ms()
-        made = await rotation.rotate(
+        rotated = await rotation.rotate(
             self._consensus, self._seal, random_bytes=self._runtime.random_bytes, now_ms=now_ms
         )
-        self._event("keyring_rotated", term=made.term, why="command")
+        self._event("keyring_rotated", term=rotated.term, why="command")
         return await self._key_status(ctx)
 
     async def _key_status(self, ctx: ActionContext) -> Response:
         transaction = Transaction(self._consensus, self._seal.barrier)
         term = rotation.key_term(self._seal)
         policy = await key_policy.load(transaction)
-        at = await reencryption.load(transaction)
+        progress = await reencryption.load(transaction)
         return Response(
             data={
                 "term": term.term,
@@ -280,19 +284,19 @@ class KeyPaths:
                 "terms": term.terms,
                 "oldest_term": term.oldest,
                 "policy": {"interval_seconds": policy.interval_s, **policy_answer(policy)},
-                "reencryption": None if at is None else pass_answer(at),
+                "reencryption": None if progress is None else pass_answer(progress),
             }
         )
 
     async def _policy(self, ctx: ActionContext) -> Response:
         policy = await key_policy.load(Transaction(self._consensus, self._seal.barrier))
-        members = policy_answer(policy)
+        fields = policy_answer(policy)
         return Response(
             data={
                 "interval": go_duration(policy.interval_s),
-                "max_operations": members.pop("max_encryptions"),
+                "max_operations": fields.pop("max_encryptions"),
                 "enabled": True,
-                **members,
+                **fields,
             }
         )
 
@@ -312,7 +316,7 @@ class KeyPaths:
             raise Conflict("the rotation settings were changed concurrently: read them and retry")
         return await self._key_status(ctx)
 
-    # --- who leads
+    # --- seal and leadership changes
 
     def _seal_changed(self, status: SealStatus) -> None:
         if status.sealed:
@@ -323,14 +327,15 @@ class KeyPaths:
             self._forget()
 
     def _forget(self) -> None:
-        """Shares belong to one leader while it is open; the ceremonies themselves go on elsewhere."""
+        """Discard the submitted shares, which only an unsealed leader holds. The operations continue on the next
+        leader.
+        """
         self._rekey.forget()
         self._root.forget()
 
 
 def _may_be_in_force(response: Response) -> bool:
-    """Whether an answer holds shares that may be in force. Kept back, they would be nobody's, and with them the
-    cluster."""
+    """Return whether a response holds shares that may be active. Withholding them could lock everyone out."""
     return response.data is not None and response.data.get("in_force", "pending") != "pending"
 
 

@@ -1,4 +1,4 @@
-"""Who leads: `sys/leader`, `sys/ha-status`, `sys/step-down`; and `sys/host-info`, the machine that a node runs on."""
+"""The paths `sys/leader`, `sys/ha-status`, `sys/step-down` and `sys/host-info`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from holdfast.server.sys import sys_mount
 
 
 class LeadershipPaths:
-    """folder: where this node's data is."""
+    """Serves the leadership and host paths. folder: the node's data folder."""
 
     def __init__(self, consensus: Consensus, *, folder: Path, runtime: Runtime) -> None:
         self._consensus = consensus
@@ -27,7 +27,7 @@ class LeadershipPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         read = Operation.READ
         leader = act(self._leader, "Read which node is the leader.", guard=Guard.NOTHING, on_leader=False)
         step_down = act(self._step_down, "Transfer leadership to another node.")

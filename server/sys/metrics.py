@@ -1,5 +1,4 @@
-"""What a node reports of its own running: `sys/metrics`, `sys/loggers`, `sys/config/state`. Each node reports for
-itself."""
+"""Per-node paths: `sys/metrics`, `sys/in-flight-req`, `sys/loggers` and `sys/config/state`."""
 
 from __future__ import annotations
 
@@ -31,7 +30,7 @@ _LEVELS = {
     "err": logging.ERROR,
     "error": logging.ERROR,
 }
-"""Vault's names for how much is logged."""
+"""Vault's log level names."""
 
 _NAMES = {logging.DEBUG: "debug", logging.INFO: "info", logging.WARNING: "warn", logging.ERROR: "error"}
 
@@ -39,7 +38,7 @@ _OURS = "holdfast"
 
 
 class ObservingPaths:
-    """config: the node's. under_way: see Interceptor."""
+    """Serves the per-node observability paths. under_way: returns the in-flight requests and their ages in seconds."""
 
     def __init__(
         self,
@@ -54,7 +53,7 @@ class ObservingPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         read, update, delete = Operation.READ, Operation.UPDATE, Operation.DELETE
         form = {
             "format": Text(
@@ -98,8 +97,8 @@ class ObservingPaths:
         if ctx.data["format"] == "prometheus":
             return Response(raw=RawBody(content_type=CONTENT_TYPE, body=self._metrics.exposition()))
         now = self._runtime.now()
-        shown = {"Timestamp": now.strftime("%Y-%m-%d %H:%M:%S +0000 UTC"), **self._metrics.summary()}
-        return Response(raw=RawBody(content_type="application/json", body=msgspec.json.encode(shown)))
+        summary = {"Timestamp": now.strftime("%Y-%m-%d %H:%M:%S +0000 UTC"), **self._metrics.summary()}
+        return Response(raw=RawBody(content_type="application/json", body=msgspec.json.encode(summary)))
 
     async def _read_calls(self, ctx: ActionContext) -> Response:
         now = self._runtime.wall_clock()
@@ -144,7 +143,7 @@ class ObservingPaths:
 
 
 def _names() -> list[str]:
-    """Every logger of ours that is in use, and the one above them all."""
+    """Return the names of Holdfast's loggers in use, including their common parent."""
     return sorted({_OURS, *(name for name in logging.root.manager.loggerDict if name.startswith(f"{_OURS}."))})
 
 
@@ -155,7 +154,7 @@ def _existing(name: str) -> str:
 
 
 def _set(ctx: ActionContext, level: int) -> None:
-    """Set one logger, or the one above them all and none below it."""
+    """Set the level of the named logger. Without a name, set the parent logger and reset its children."""
     if "name" in ctx.fields:
         logging.getLogger(_existing(ctx.fields["name"])).setLevel(level)
         return

@@ -1,4 +1,4 @@
-"""`sys/seal-provider`: the unseal providers, added and removed while the cluster runs."""
+"""`sys/seal-provider`: adds, removes, lists and tests auto-unseal providers while the cluster runs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from holdfast.storage.decoding import MALFORMED
 
 HEALTH_CALL = "seal-provider.health"
 MEMBER_TIMEOUT_S = 3.0
-"""How long a member may take to say how it finds the providers: it only looks into its memory."""
+"""The timeout for a member's provider health report, which the member serves from memory."""
 
 PARAMETERS_MAX = 16
 NAME_CHARS_MAX = 64
@@ -46,7 +46,7 @@ _Statuses = msgspec.msgpack.Decoder(tuple[ProviderStatus, ...])
 
 
 class SealProviderPaths:
-    """Adding and removing are of the leader; a test is of the node that is asked."""
+    """Serves `sys/seal-provider`. Changes run on the leader; a test runs on the node that receives the request."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class SealProviderPaths:
         serve_member(calls, HEALTH_CALL, self._answer_health, runtime.on_fatal)
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         name = {"name": "The name of the provider."}
         look = act(self._list, "List the auto-unseal providers and their health on each member.", on_leader=False)
         test = act(self._test, "Test the auto-unseal provider from this node.", on_leader=False)
@@ -103,11 +103,11 @@ class SealProviderPaths:
         stored = await self._wraps.stored()
         members = sorted(peer.member.node_id for peer in self._consensus.status().peers)
         async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(self._ask_health(node_id)) for node_id in members]
+            queries = [group.create_task(self._ask_health(node_id)) for node_id in members]
         return Response(
             data={
                 "providers": [_provider(record) for record in stored.providers],
-                "members": [task.result() for task in asked],
+                "members": [task.result() for task in queries],
             }
         )
 
@@ -125,8 +125,8 @@ class SealProviderPaths:
                 statuses, error = (), problem.message
             except MALFORMED:
                 statuses, error = (), "cannot decode the member's response"
-        shown = [provider_health(status, message=True) for status in statuses]
-        return {"node_id": node_id, "providers": shown, "error": error}
+        providers = [provider_health(status, message=True) for status in statuses]
+        return {"node_id": node_id, "providers": providers, "error": error}
 
     async def _answer_health(self, caller: str, payload: bytes) -> bytes:
         return msgspec.msgpack.encode(tuple(self._keeper.statuses))
@@ -140,7 +140,7 @@ def _name(ctx: ActionContext) -> str:
 
 
 def _provider(record: ProviderRecord) -> dict[str, Any]:
-    """What is stored of a provider, without the wrap."""
+    """Return a provider's stored settings, without the wrapped root key."""
     return {
         "name": record.name,
         "type": record.type,
@@ -153,8 +153,10 @@ def _provider(record: ProviderRecord) -> dict[str, Any]:
 
 
 def provider_health(status: ProviderStatus, *, message: bool) -> dict[str, Any]:
-    """How one node finds a provider. message: whether to say why; it names files and addresses, which only
-    operators may see."""
+    """Return a provider's health on one node.
+
+    message: whether to include the error message, which may name files and addresses and is for operators only.
+    """
     return {
         "name": status.name,
         "type": status.type,

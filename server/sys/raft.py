@@ -1,4 +1,4 @@
-"""`sys/storage/raft`: the members of the cluster, as the leader sees and changes them, and autopilot."""
+"""`sys/storage/raft`: cluster membership and autopilot, served by the leader."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from holdfast.server.join.fields import address_of, node_id_of
 from holdfast.server.sys import sys_mount
 
 REACH_TIMEOUT_S = 3.0
-"""How long a node that is to join has to accept a connection."""
+"""The connection timeout when checking that a joining node is reachable."""
 
 _JOIN = {
     "node_id": Text("The id of the node, which is the common name of its certificate.", required=True),
@@ -55,7 +55,7 @@ _AUTOPILOT = {
 
 
 class RaftSeat(Protocol):
-    """What is needed of this node's consensus module. See RaftNode."""
+    """The RaftNode methods that these paths need beyond Consensus."""
 
     async def set_voter(self, node_id: str, *, voter: bool, timeout_s: float) -> int: ...
 
@@ -69,7 +69,7 @@ class RaftSeat(Protocol):
 
 
 class RaftPaths:
-    """admitted: called with a member that was added, or was one already."""
+    """Serves `sys/storage/raft`. admitted: called with the node id after a join, also if it was already a member."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class RaftPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         read, update = Operation.READ, Operation.UPDATE
         change = act(self._set_autopilot, "Change the autopilot configuration.", _AUTOPILOT)
         return [
@@ -163,7 +163,7 @@ class RaftPaths:
         try:
             index = await self._consensus.add_member(member, timeout_s=ctx.timeout_s)
         except AlreadyExists:
-            # Joining again with the same addresses asks for what is so already, as operators' scripts do.
+            # Joining again with the same addresses is idempotent, because operators' scripts repeat it.
             if not self._is_member(member):
                 raise
             index = self._consensus.status().membership_index
@@ -216,12 +216,12 @@ class RaftPaths:
 
 
 async def _check_reached(address: str) -> None:
-    """Raises FailedPrecondition when nothing accepts a connection there. Who it is, the nodes' sessions find out."""
+    """Raise FailedPrecondition if the address is unreachable. The peer session verifies the node's identity later."""
     host, port = parse_address(address)
     try:
         async with asyncio.timeout(REACH_TIMEOUT_S):
             _, writer = await asyncio.open_connection(host, port)
-    except (OSError, UnicodeError) as error:  # TimeoutError is an OSError; UnicodeError: no host can have this name
+    except (OSError, UnicodeError) as error:  # TimeoutError is an OSError; UnicodeError means an invalid host name
         raise FailedPrecondition(
             f"the leader cannot connect to {address}, so the node was not added: start the node first, and"
             " check that this is its cluster address and that no firewall blocks it. To add the node anyway,"

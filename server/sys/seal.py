@@ -1,6 +1,6 @@
-"""What a node is and whether it is open: `sys/init`, `sys/seal`, `sys/unseal`, `sys/seal-status`, `sys/health`.
+"""The paths `sys/init`, `sys/seal`, `sys/unseal`, `sys/seal-status` and `sys/health`.
 
-Members and answers hold shares and the root token: nothing here logs, prints or quotes one.
+Requests and responses contain key shares and the root token. Never log or quote them.
 """
 
 from __future__ import annotations
@@ -29,19 +29,21 @@ from holdfast.server.sys.token_ceremony import SHARE
 from holdfast.storage.transaction import Transaction
 
 OPERATOR_SEALED = "an operator sealed it"
-"""The reason that `holdfast operator seal` leaves."""
+"""The seal reason that `holdfast operator seal` records."""
 
 CONTACT_LOST_S = 1.0
-"""A node in contact with a quorum has a sign of it many times a second."""
+"""Quorum contact counts as lost after this long. It is normally confirmed many times per second."""
 
 
 def next_step(
     status: SealStatus, *, part: str, on_quorum_return: str, unhealthy: Sequence[tuple[str, str]] = ()
 ) -> str:
-    """What to do, the most pressing thing first; empty when there is nothing to do.
+    """Return the most urgent advice for the operator, or an empty string if no action is needed.
 
-    part: the role, or "joining" or "removed". on_quorum_return: the node's setting. unhealthy: unseal providers that
-    did not work when they were last tried, with what was wrong."""
+    part: the Raft role, "joining" or "removed".
+    on_quorum_return: the value of `seal.on_quorum_return`.
+    unhealthy: (name, health) of each auto-unseal provider whose last check failed.
+    """
     if part == "removed":
         return (
             "This node was removed from the cluster. Stop it and delete its data folder; the machine can join"
@@ -100,12 +102,14 @@ _UNSEAL = {
 
 
 class SealPaths:
-    """bootstrap: writes the first records of a new cluster and returns the root token.
-    unseal_members: hands the root key to every other member; called only after a threshold of shares was given for
-        that.
-    seal_providers: how this node finds them.
-    on_quorum_return: the node's setting.
-    reminder: the next step to show when nothing is more urgent; may be empty.
+    """Serves the initialization, seal and health paths.
+
+    bootstrap: writes the first records of a new cluster and returns the root token.
+    unseal_members: sends the root key to all other members; called only after a threshold of shares was submitted for a
+        cluster-wide unseal.
+    seal_providers: returns the status of the auto-unseal providers on this node.
+    on_quorum_return: the value of `seal.on_quorum_return`.
+    reminder: returns the advice to show when nothing is more urgent; may be empty.
     """
 
     def __init__(
@@ -134,18 +138,18 @@ class SealPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
-        read, update, of_all = Operation.READ, Operation.UPDATE, Guard.NOTHING
+        """Return the system mounts for these paths."""
+        read, update, public = Operation.READ, Operation.UPDATE, Guard.NOTHING
         init = {
-            read: act(self._initialized, "Read whether the cluster is initialized.", guard=of_all, on_leader=False),
+            read: act(self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False),
             update: act(
-                self._init, "Initialize the cluster and return the key shares and the root token.", _INIT, guard=of_all
+                self._init, "Initialize the cluster and return the key shares and the root token.", _INIT, guard=public
             ),
         }
-        status = act(self._status, "Read this node's seal status.", guard=of_all, on_leader=False)
-        unseal = act(self._unseal, "Submit an unseal key share.", _UNSEAL, guard=of_all, on_leader=False)
+        status = act(self._status, "Read this node's seal status.", guard=public, on_leader=False)
+        unseal = act(self._unseal, "Submit an unseal key share.", _UNSEAL, guard=public, on_leader=False)
         seal = act(self._do_seal, "Seal this node, which drops its keys from memory.", on_leader=False, alone=True)
-        health = act(self._read_health, "Read this node's health.", guard=of_all, on_leader=False)
+        health = act(self._read_health, "Read this node's health.", guard=public, on_leader=False)
         return [
             sys_mount("init", "Initializes a new cluster.", PathSpec("", init, "The cluster's initialization.")),
             sys_mount("seal-status", "This node's seal status.", PathSpec("", {read: status}, "This node's seal.")),
@@ -161,8 +165,10 @@ class SealPaths:
 
     async def _init(self, ctx: ActionContext) -> Response:
         shares, threshold = split_counts(ctx.data["secret_shares"], ctx.data["secret_threshold"])
-        made, root_token = await self._seal.initialize(shares=shares, threshold=threshold, bootstrap=self._bootstrap)
-        texts = list(made.texts)
+        key_shares, root_token = await self._seal.initialize(
+            shares=shares, threshold=threshold, bootstrap=self._bootstrap
+        )
+        texts = list(key_shares.texts)
         return Response(data={"keys": texts, "keys_base64": texts, "root_token": root_token})
 
     async def _status(self, ctx: ActionContext) -> Response:
@@ -178,8 +184,8 @@ class SealPaths:
             await self._seal.unseal(share)
         elif await self._seal.unseal_for_cluster(share):
             members = [
-                {"node_id": one.node_id, "unsealed": one.unsealed, "already": one.already, "reason": one.reason}
-                for one in await self._unseal_members()
+                {"node_id": peer.node_id, "unsealed": peer.unsealed, "already": peer.already, "reason": peer.reason}
+                for peer in await self._unseal_members()
             ]
         return Response(data={**self._shown(), "members": members or [], "cluster_done": members is not None})
 
@@ -238,7 +244,7 @@ class SealPaths:
         }
 
     def _part(self) -> str:
-        """The node's part in the cluster: its role, unless it is no member."""
+        """Return the node's Raft role, or "joining" or "removed" if it is not a member."""
         status = self._consensus.status()
         members = [peer.member.node_id for peer in status.peers]
         if not members:

@@ -1,6 +1,6 @@
-"""`sys/storage/raft/snapshot*`: restoring a file that a node has taken in, and what the schedule has saved.
+"""`sys/storage/raft/snapshot*`: restores an uploaded snapshot, and reports on scheduled snapshots.
 
-The file itself is a stream of bytes, which no request holds: `gateways/common/snapshots.py`.
+The snapshot file itself is streamed by `gateways/common/snapshots.py`, outside of any core request.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from holdfast.server.sys import sys_mount
 SNAPSHOT_PATH = "sys/storage/raft/snapshot"
 
 SCHEDULE = "default"
-"""The name of the one schedule, which stands in node.yaml."""
+"""The name of the only schedule, which is configured in node.yaml."""
 
 _RESTORE = {
     "sha256": Text(
@@ -35,14 +35,14 @@ _RESTORE = {
 
 
 class SnapshotPaths:
-    """Of the leader: what it has saved by itself, and a restore of a file that a node has taken in."""
+    """Serves the snapshot restore and schedule paths on the leader."""
 
     def __init__(self, restorer: Restorer, schedule: SnapshotSchedule | None) -> None:
         self._restorer = restorer
         self._schedule = schedule
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the system mounts for these paths."""
         read, update = Operation.READ, Operation.UPDATE
         name = {"name": f'The schedule\'s name, which is always "{SCHEDULE}".'}
         may_save = read, SNAPSHOT_PATH
@@ -128,7 +128,8 @@ class SnapshotPaths:
             else {}
         )
         snapshots = [
-            {"name": one.name, "size": one.size, "created": int(one.created_s), "index": one.index} for one in stored
+            {"name": item.name, "size": item.size, "created": int(item.created_s), "index": item.index}
+            for item in stored
         ]
         return Response(data={"target": schedule.label, "snapshots": snapshots, **newest})
 

@@ -1,7 +1,7 @@
-"""A token that the holders of shares make: `attempt` and `update` below `sys/generate-root`, and below
+"""Token generation authorized by key shares: the `attempt` and `update` paths under `sys/generate-root` and
 `sys/replication/dr/secondary/generate-operation-token`.
 
-Members and answers hold shares, one-time pads and encoded tokens: nothing here logs, prints or quotes one.
+Requests and responses contain key shares, one-time pads and encoded tokens. Never log or quote them.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ NONCE = Text(
     rule="the nonce shown in the status",
 )
 GIVEN = {"key": SHARE, "nonce": NONCE}
-"""What every ceremony is given its shares with."""
+"""The parameters for submitting a key share."""
 
 _BEGIN = {
     "otp": Text("The one-time pad to encode the token with. If omitted, one is generated and returned.", secret=True),
@@ -40,14 +40,14 @@ _BEGIN = {
 
 
 class TokenCeremony:
-    """generated: called when a token was made."""
+    """Serves the paths of one kind of token generation. generated: called after a token is generated."""
 
     def __init__(self, ceremony: GenerateRoot, generated: Callable[[], None]) -> None:
         self._ceremony = ceremony
         self._generated = generated
 
     def paths(self, about: str, under: str = "") -> Sequence[PathSpec]:
-        """about: a sentence about the token. under: what the paths begin with."""
+        """Return the path declarations. about: the help text of `attempt`. under: the path prefix."""
         shares = Guard.SHARES
         attempt = {
             Operation.READ: act(self._status, "Read the progress of the token generation.", guard=shares),

@@ -1,7 +1,7 @@
-"""The HTTPS port of a node's metrics and health: GET /metrics and GET /healthz, one answer per connection.
+"""The HTTPS listener for GET /metrics and GET /healthz. It serves one request per connection.
 
-A few lines of asyncio instead of a web server: this port answers two fixed questions, in the node's own loop and
-memory. It serves TLS only, with the certificate of the client port.
+Two fixed routes need no web server, so this uses asyncio streams on the node's event loop. It accepts only TLS, with
+the API listener's certificate.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class MetricsServer:
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:
-        """Listen. Raises OSError when the address cannot be bound."""
+        """Start listening. Raises OSError if the address cannot be bound."""
         context = self._context
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         self.reload_certificate()
@@ -70,7 +70,7 @@ class MetricsServer:
         )
 
     def reload_certificate(self) -> None:
-        """Read the certificate again; connections from here on use it. Raises OSError (ssl.SSLError is one)."""
+        """Reload the certificate for new connections. Raises OSError, which includes ssl.SSLError."""
         self._context.load_cert_chain(self._tls.cert_file, self._tls.key_file)
 
     @property
@@ -80,7 +80,7 @@ class MetricsServer:
         return int(self._server.sockets[0].getsockname()[1])
 
     async def stop(self) -> None:
-        """Stop listening; answers under way may end."""
+        """Stop listening. Responses in progress may still complete."""
         if self._server is not None:
             self._server.close()
             self._server = None
@@ -89,11 +89,11 @@ class MetricsServer:
         self._connections += 1
         try:
             async with asyncio.timeout(HTTP_TIMEOUT_S):
-                answer = await self._answer(reader)
-                writer.write(_encode(answer))
+                response = await self._answer(reader)
+                writer.write(_encode(response))
                 await writer.drain()
         except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.CancelledError):
-            pass  # the other side went away or never asked, or the node stops; there is nobody to answer
+            pass  # the client disconnected or timed out, or the node is stopping
         except Exception:
             log.exception("unexpected exception on the metrics port")
         finally:
@@ -120,7 +120,7 @@ class MetricsServer:
     def _route(self, target: str) -> _Answer:
         try:
             url = urlsplit(target)
-        except ValueError:  # such as half of an IPv6 address
+        except ValueError:  # for example, an incomplete IPv6 address
             return _Answer(HTTPStatus.BAD_REQUEST, b"not a request target\n")
         if url.path == "/metrics":
             return _Answer(HTTPStatus.OK, self._metrics.exposition(), CONTENT_TYPE)

@@ -1,8 +1,8 @@
-"""Logs: one JSON object (or one readable line) per event, to stderr, whatever library wrote it.
+"""Logging setup: one JSON object or console line per event on stderr, including events from libraries.
 
-Nothing in the project hands a secret to a logger. The processors here are the second line of defence: fields that are
-named like secrets are blanked, bytes are never shown, and an exception is logged as its class and its frames, because
-the text of a foreign exception may quote what it choked on.
+No code passes a secret to a logger; these processors are a second line of defence. They redact fields with sensitive
+names and never show bytes. An exception is logged as its class and stack frames, because a third-party exception's
+message may quote its input.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(_LEVELS[config.level])
-    # asyncio logs which selector it uses, at debug; grpc logs every aborted call, which the front end counts.
+    # asyncio logs its selector at debug level; grpc logs every aborted call, which the gateway already counts.
     logging.getLogger("asyncio").setLevel(logging.WARNING)
     logging.getLogger("grpc").setLevel(logging.ERROR)
     structlog.configure(
@@ -75,12 +75,12 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
 
 
 def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Blank every field, however deep, that is named like a secret; show no bytes."""
+    """Redact fields with sensitive names at any depth, and replace bytes with their length."""
     return {name: _clean(name, value) for name, value in event.items()}
 
 
 def describe_exception(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Replace `exc_info` by the exception's class and frames, and by its text only where that is known to be safe."""
+    """Replace `exc_info` with the exception's class and frames. Include its message only if known to be safe."""
     info = event.pop("exc_info", None)
     if info is True:
         info = sys.exc_info()
@@ -103,13 +103,13 @@ class _NodeId:
 
 
 def is_sensitive(name: str) -> bool:
-    """Whether a field of this name is blanked."""
+    """Return whether a field with this name is redacted."""
     lowered = name.lower().replace("-", "_")
     return f"_{lowered}".endswith(SENSITIVE_ENDINGS) or not SENSITIVE_WORDS.isdisjoint(lowered.split("_"))
 
 
 def _clean(name: str, value: Any) -> Any:
-    if name.startswith("_"):  # structlog's own
+    if name.startswith("_"):  # structlog's internal fields
         return value
     if is_sensitive(name):
         return REDACTED
@@ -123,7 +123,7 @@ def _clean(name: str, value: Any) -> Any:
 
 
 def _chain(error: BaseException) -> list[str]:
-    """The exception and its causes, the outermost first."""
+    """Describe the exception and its causes, outermost first."""
     described: list[str] = []
     current: BaseException | None = error
     while current is not None and len(described) < 8:
@@ -139,7 +139,7 @@ def _chain(error: BaseException) -> list[str]:
 
 
 def _frames(trace: TracebackType | None) -> list[str]:
-    """file:line function, the innermost last; neither source text nor values."""
+    """Return "file:line function" for each frame, innermost last, without source text or values."""
     return [
         f"{frame.filename.rpartition('/holdfast/')[2]}:{frame.lineno} {frame.name}"
         for frame in traceback.StackSummary.extract(traceback.walk_tb(trace), lookup_lines=False)

@@ -1,6 +1,6 @@
-"""What a node measures about itself, in a Prometheus registry of its own.
+"""A node's Prometheus metrics, in its own registry.
 
-Labels are method names, outcomes and the like: never a path, a mount, a token or an address of a client.
+Labels are method names, outcomes and similar values. They never contain a path, mount, token or client address.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ from prometheus_client.registry import Collector
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Role
 
-# Counts calls. An instrument of its own, because every call pays for it, and a scrape comes every few seconds.
-
 LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0)
 
 
 class CallMeter(Collector):
-    """Calls by method and outcome, and how long they took. Used by one thread, the event loop's."""
+    """Counts and times calls by method and outcome. Not thread-safe: use it only on the event loop.
+
+    It is a custom collector because recording happens on every call and must be cheap, while scrapes are rare.
+    """
 
     _counted = "holdfast_requests", "Completed requests, by method and outcome."
     _timed = "holdfast_request_seconds", "Time from a request's arrival to its response."
@@ -68,7 +69,7 @@ class CallMeter(Collector):
 
 
 class ProposalMeter(CallMeter):
-    """The same of proposals, which have one method: ""."""
+    """Counts and times Raft proposals. The method is always the empty string."""
 
     _counted = "holdfast_proposals", "Batches proposed by this node, by outcome."
     _timed = "holdfast_proposal_seconds", "Time from a proposal to its durable application."
@@ -79,7 +80,7 @@ CONTENT_TYPE = "text/plain; version=1.0.0; charset=utf-8; escaping=underscores"
 
 
 class NodeState(msgspec.Struct, frozen=True, kw_only=True):
-    """What a scrape sees of the node's state."""
+    """The node's state at the time of a scrape."""
 
     consensus: ConsensusStatus
     initialized: bool
@@ -89,7 +90,7 @@ class NodeState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Metrics:
-    """The instruments of one node. Those that are counted by a call take the values of their labels."""
+    """The metrics of one node. Each counter is a callable that takes its label values."""
 
     def __init__(self, *, version: str) -> None:
         self._version = version
@@ -97,7 +98,7 @@ class Metrics:
         ProcessCollector(registry=self._registry)
         GCCollector(registry=self._registry)
         self.calls = CallMeter()
-        """Of the gateways."""
+        """The request metrics of the gateways."""
         self._registry.register(self.calls)
         self._count_requests()
         self._measure_consensus()
@@ -211,11 +212,11 @@ class Metrics:
         return Histogram(f"holdfast_{what}_seconds", text, buckets=LATENCY_BUCKETS_S, registry=self._registry).observe
 
     def watch(self, state: Callable[[], NodeState]) -> None:
-        """Have the node's state shown at each scrape."""
+        """Register a function that supplies the node's state at each scrape."""
         self._registry.register(_StateCollector(state, self._version))
 
     def add_collector(self, collector: Collector) -> None:
-        """Show at each scrape what another part of the node collects."""
+        """Register another component's collector."""
         self._registry.register(collector)
 
     def proposal_done(self, outcome: str, seconds: float) -> None:
@@ -223,44 +224,44 @@ class Metrics:
         self._proposals.call_done("", outcome, seconds)
 
     def scheduled_snapshot_saved(self, *, at_s: float, size: int, seconds: float, index: int) -> None:
-        """Show a scheduled snapshot that was saved and verified."""
+        """Record a scheduled snapshot that was saved and verified."""
         self._snapshot_success.set(at_s)
         self._snapshot_bytes.set(size)
         self._snapshot_seconds.set(seconds)
         self._snapshot_index.set(index)
 
     def leases_waiting(self, *, overdue_s: float, irrevocable: int, waiting: int) -> None:
-        """Show how far the leader is behind with taking leases back."""
+        """Record the leader's backlog of lease revocations."""
         self._lease_overdue.set(overdue_s)
         self._leases_waiting.set(waiting)
         self._leases_irrevocable.set(irrevocable)
 
     def exposition(self) -> bytes:
-        """All metrics in Prometheus' text format."""
+        """Return all metrics in the Prometheus text format."""
         return generate_latest(self._registry)
 
     def summary(self) -> dict[str, Any]:
-        """All metrics in the form of Vault's JSON; counts are since the node's start."""
-        found: dict[str, list[dict[str, Any]]] = {"Gauges": [], "Points": [], "Counters": [], "Samples": []}
+        """Return all metrics in Vault's JSON format. Counts are totals since the node started."""
+        summary: dict[str, list[dict[str, Any]]] = {"Gauges": [], "Points": [], "Counters": [], "Samples": []}
         for family in self._registry.collect():
             sums: dict[tuple[tuple[str, str], ...], dict[str, float]] = {}
             for sample in family.samples:
                 if family.type == "gauge":
-                    found["Gauges"].append({"Name": sample.name, "Value": sample.value, "Labels": sample.labels})
+                    summary["Gauges"].append({"Name": sample.name, "Value": sample.value, "Labels": sample.labels})
                 elif family.type == "counter" and sample.name.endswith("_total"):
                     total = {"Name": family.name, "Count": sample.value, "Sum": sample.value, "Labels": sample.labels}
-                    found["Counters"].append(total)
+                    summary["Counters"].append(total)
                 elif family.type == "histogram" and sample.name.endswith(("_count", "_sum")):
                     part = "Count" if sample.name.endswith("_count") else "Sum"
                     sums.setdefault(tuple(sample.labels.items()), {})[part] = sample.value
             for labels, parts in sums.items():
                 mean = parts["Sum"] / parts["Count"] if parts["Count"] else 0.0
-                found["Samples"].append({"Name": family.name, **parts, "Mean": mean, "Labels": dict(labels)})
-        return dict(found)
+                summary["Samples"].append({"Name": family.name, **parts, "Mean": mean, "Labels": dict(labels)})
+        return dict(summary)
 
 
 class _StateCollector:
-    """Gauges that are read off the node when they are asked for, so that nothing has to keep them current."""
+    """Reads gauges from the node at scrape time, so that nothing has to keep them up to date."""
 
     def __init__(self, state: Callable[[], NodeState], version: str) -> None:
         self._state = state
