@@ -75,17 +75,27 @@ class Results:
 
 
 @click.command("consensus")
-@click.option("-operations", "--operations", default=2000, show_default=True, help="Writes of the one-writer run.")
-@click.option("-seconds", "--seconds", default=5.0, show_default=True, help="Length of each many-at-once run.")
-@click.option("-at-once", "--at-once", default=100, show_default=True, help="Writers and readers in those.")
+@click.option(
+    "-operations", "--operations", default=2000, show_default=True, help="The number of writes in the sequential run."
+)
+@click.option(
+    "-seconds", "--seconds", default=5.0, show_default=True, help="The duration of each concurrent run, in seconds."
+)
+@click.option(
+    "-at-once",
+    "--at-once",
+    default=100,
+    show_default=True,
+    help="The number of writers and readers in the concurrent runs.",
+)
 @click.option("-value-bytes", "--value-bytes", default=256, show_default=True, help="Size of a written value.")
-@click.option("-kills", "--kills", default=10, show_default=True, help="How often the leader is killed.")
+@click.option("-kills", "--kills", default=10, show_default=True, help="How many times the leader is killed.")
 @click.option("-foreground", "--foreground", default=8, show_default=True, help="Writers while a snapshot is sent.")
 @click.option("-state-mib", "--state-mib", default=64, show_default=True, help="Size of the snapshot's state.")
 @click.option("-snapshots", "--snapshots", default=3, show_default=True, help="How many snapshots are sent.")
 @click.option(
     "-directory", "--directory", type=click.Path(file_okay=False, exists=True, path_type=Path),
-    help="Where the nodes keep their data; the system's temporary folder unless given.",
+    help="The folder for the nodes' data. Default: the system's temporary folder.",
 )  # fmt: skip
 @click.option("-format", "--format", "output", type=click.Choice(["table", "json"]), default="table", show_default=True)
 def consensus(directory: Path | None, output: str, **plan: Any) -> None:

@@ -35,9 +35,14 @@ Worked = tuple[list[float], int]
 
 
 @click.command("overload")
-@click.option("--clients", default=128, show_default=True, help="Callers at once; then four times as many.")
+@click.option(
+    "--clients",
+    default=128,
+    show_default=True,
+    help="The number of concurrent callers. A second run uses four times as many.",
+)
 @click.option("--seconds", default=8.0, show_default=True, help="Length of each run.")
-@click.option("--timeout", default=30.0, show_default=True, help="After how many seconds callers give up.")
+@click.option("--timeout", default=30.0, show_default=True, help="The callers' timeout in seconds.")
 def overload(clients: int, seconds: float, timeout: float) -> None:
     """Measure goodput, a bystander's latency, and how many requests a node has under way, at 1 and 4 times the load.
 

@@ -121,11 +121,19 @@ def _caught_up(primary: Site, secondary: Site) -> bool:
 
 
 @click.command()
-@click.option("--secrets", default=10_000, show_default=True, type=click.IntRange(1000), help="How many to begin with.")
+@click.option(
+    "--secrets",
+    default=10_000,
+    show_default=True,
+    type=click.IntRange(1000),
+    help="The number of secrets to load first.",
+)
 @click.option("--nodes", default=3, show_default=True, help="Nodes of each cluster.")
-@click.option("--failovers", default=5, show_default=True, help="There and back again, so often each way in turn.")
-@click.option("--at-once", default=32, show_default=True, help="Writes under way while secrets are loaded.")
-@click.option("--json", "json_file", type=click.Path(path_type=Path), help="Keep the figures in this file.")
+@click.option("--failovers", default=5, show_default=True, help="The number of failovers, in alternating directions.")
+@click.option(
+    "--at-once", default=32, show_default=True, help="The number of concurrent writes while secrets are loaded."
+)
+@click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
 def replication(secrets: int, nodes: int, failovers: int, at_once: int, json_file: Path | None) -> None:
     """Measure a copy of a cluster in another one, and failovers to it.
 

@@ -90,9 +90,11 @@ VALUE = {"username": "admin", "password": "p" * 200}
 
 @click.command("requests")
 @click.option("--nodes", default=3, show_default=True, help="How many nodes.")
-@click.option("--operations", default=1000, show_default=True, help="Operations of each one-at-a-time run.")
-@click.option("--seconds", default=5.0, show_default=True, help="Length of each many-at-once run.")
-@click.option("--clients", default=50, show_default=True, help="Requests under way at once in those.")
+@click.option("--operations", default=1000, show_default=True, help="The number of operations in each sequential run.")
+@click.option("--seconds", default=5.0, show_default=True, help="The duration of each concurrent run, in seconds.")
+@click.option(
+    "--clients", default=50, show_default=True, help="The number of in-flight requests in the concurrent runs."
+)
 @click.option(
     "--state-mib", default=32, show_default=True, help="Size of the state that is saved while writes go on; 0 for none."
 )

@@ -13,7 +13,13 @@ from holdfast.benchmarks.record import Comparison, Record
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True, dir_okay=False))
-@click.option("--targets", "targets_file", type=click.Path(path_type=Path), default=targets.DEFAULT, help="The aims.")
+@click.option(
+    "--targets",
+    "targets_file",
+    type=click.Path(path_type=Path),
+    default=targets.DEFAULT,
+    help="The file with the performance targets.",
+)
 @click.option(
     "--write", "page_file", type=click.Path(path_type=Path), help="Write the page here instead of showing it."
 )

@@ -97,20 +97,28 @@ def start(text: str, folder: Path, nodes: int, environment: Mapping[str, str] = 
 @click.argument("names", metavar="[WORKLOAD]...", nargs=-1, type=click.Choice([*WORKLOADS, "all"]))
 @click.option("--server", "specs", multiple=True, default=["holdfast"], show_default=True, metavar="SERVER", help=FORMS)
 @click.option("--nodes", default=3, show_default=True, help="Nodes of each cluster that is started.")
-@click.option("--rounds", default=5, show_default=True, help="How often each server has its turn.")
+@click.option("--rounds", default=5, show_default=True, help="The number of rounds per server.")
 @click.option("--seconds", default=2.0, show_default=True, help="Length of a round.")
-@click.option("--warm-up", "warm_up_s", default=2.0, show_default=True, help="Seconds before the first round.")
-@click.option("--in-flight", default=48, show_default=True, help="Requests under way at any time (closed loop).")
-@click.option("--rate", "per_second", default=0.0, help="Requests due per second, whatever the answers (open loop).")
-@click.option("--connections", default=8, show_default=True, help="Over how many connections.")
-@click.option("--seed", default=1, show_default=True, help="Of every random choice.")
-@click.option("--json", "json_file", type=click.Path(path_type=Path), help="Keep what was measured in this file.")
-@click.option("--png", "png_file", type=click.Path(path_type=Path), help="Draw a picture of it.")
+@click.option(
+    "--warm-up",
+    "warm_up_s",
+    default=2.0,
+    show_default=True,
+    help="The warm-up time before the first round, in seconds.",
+)
+@click.option("--in-flight", default=48, show_default=True, help="The number of in-flight requests (closed loop).")
+@click.option(
+    "--rate", "per_second", default=0.0, help="The request rate per second, independent of responses (open loop)."
+)
+@click.option("--connections", default=8, show_default=True, help="The number of connections.")
+@click.option("--seed", default=1, show_default=True, help="The random seed.")
+@click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
+@click.option("--png", "png_file", type=click.Path(path_type=Path), help="Plot the results to this file.")
 @click.option(
     "--targets", "targets_file", type=click.Path(path_type=Path, exists=True),
-    help="Say for each target of this file whether it is reached, as benchmarks/targets.yaml.",
+    help="Check the results against the targets in this file, such as benchmarks/targets.yaml.",
 )  # fmt: skip
-@click.option("--directory", type=click.Path(path_type=Path, exists=True), help="Where nodes keep their data.")
+@click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
 def run(
     names: Sequence[str],
     specs: Sequence[str],

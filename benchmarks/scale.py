@@ -76,17 +76,26 @@ _IDLE_S, _IDLE_CPU, _REST_S_MAX = 3, 0.15, 600
 
 
 @click.command()
-@click.option("--secrets", default=FIRST, show_default=True, type=click.IntRange(FIRST), help="How many to end with.")
+@click.option(
+    "--secrets", default=FIRST, show_default=True, type=click.IntRange(FIRST), help="The final number of secrets."
+)
 @click.option("--nodes", default=3, show_default=True, help="Nodes of the cluster.")
 @click.option("--seconds", default=3.0, show_default=True, help="Length of each of three rounds of get, put and list.")
-@click.option("--in-flight", default=16, show_default=True, help="Requests under way at any time in those.")
-@click.option("--loading", default=64, show_default=True, help="Writes under way at any time while secrets are loaded.")
+@click.option(
+    "--in-flight",
+    default=16,
+    show_default=True,
+    help="The number of in-flight requests in the get, put and list rounds.",
+)
+@click.option(
+    "--loading", default=64, show_default=True, help="The number of concurrent writes while secrets are loaded."
+)
 @click.option(
     "--batch", default=250, show_default=True, type=click.IntRange(1, 500),
-    help="Secrets that each request brings while they are loaded; 1 for ordinary writes.",
+    help="The number of secrets per request while loading; 1 for ordinary writes.",
 )  # fmt: skip
-@click.option("--json", "json_file", type=click.Path(path_type=Path), help="Keep what was measured in this file.")
-@click.option("--directory", type=click.Path(path_type=Path, exists=True), help="Where nodes keep their data.")
+@click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
+@click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
 def scale(
     secrets: int,
     nodes: int,

@@ -43,7 +43,7 @@ def main() -> None:
 
 
 @main.command("list")
-@click.option("--tag", help="Only scenarios with this tag, as `smoke`.")
+@click.option("--tag", help="List only scenarios with this tag, such as `smoke`.")
 def list_scenarios(tag: str | None) -> None:
     """Show the scenarios, how long each takes, and which of them this machine cannot run.
 
@@ -61,13 +61,17 @@ def list_scenarios(tag: str | None) -> None:
 
 @main.command()
 @click.argument("names", nargs=-1)
-@click.option("--all", "everything", is_flag=True, help="Every scenario.")
-@click.option("--tag", help="Every scenario with this tag.")
-@click.option("--seed", type=int, help="Of every random choice; chosen and shown when it is not given.")
-@click.option("--nodes", type=click.IntRange(1, 9), help="How many nodes, instead of the scenario's number.")
-@click.option("--minutes", type=click.FloatRange(0, min_open=True), help="How long; the timeline is repeated.")
-@click.option("--time-scale", type=click.FloatRange(0, min_open=True), help="Seconds of the scenario in a real one.")
-@click.option("--jobs", type=click.IntRange(1, 16), default=1, show_default=True, help="How many runs at a time.")
+@click.option("--all", "everything", is_flag=True, help="Run every scenario.")
+@click.option("--tag", help="Run every scenario with this tag.")
+@click.option("--seed", type=int, help="The random seed. Default: a random value, which is printed.")
+@click.option("--nodes", type=click.IntRange(1, 9), help="The number of nodes, instead of the scenario's default.")
+@click.option(
+    "--minutes",
+    type=click.FloatRange(0, min_open=True),
+    help="The duration in minutes; the timeline repeats to fill it.",
+)
+@click.option("--time-scale", type=click.FloatRange(0, min_open=True), help="Scenario seconds per real second.")
+@click.option("--jobs", type=click.IntRange(1, 16), default=1, show_default=True, help="The number of concurrent runs.")
 @click.option("--host", default="auto", type=click.Choice(["auto", *selection.NAMES]), show_default=True)
 @click.option("--out", type=click.Path(path_type=Path), default=Path("chaos-reports"), show_default=True)
 @click.option("--keep", is_flag=True, help="Keep the nodes' data and keys in the report's folder.")
@@ -75,7 +79,7 @@ def list_scenarios(tag: str | None) -> None:
     "--from",
     "former",
     type=click.Path(path_type=Path, exists=True),
-    help="An older installation for rolling-upgrade to begin with: its virtual environment, or its Python.",
+    help="The older installation that rolling-upgrade starts from: its virtual environment or its Python.",
 )
 def run(
     names: Sequence[str],
@@ -91,7 +95,7 @@ def run(
     keep: bool,  # noqa: FBT001
     former: Path | None,
 ) -> None:
-    """Run scenarios, and leave a folder with the report of each.
+    """Run scenarios, and write a report folder for each.
 
     \b
     Examples:
@@ -121,12 +125,14 @@ def run(
 
 @main.command("self-check")
 @click.argument("bugs", nargs=-1)
-@click.option("--control", is_flag=True, help="Nodes without the bugs, which must pass like any other scenario.")
-@click.option("--seed", type=int, help="Of every random choice; chosen and shown when it is not given.")
-@click.option("--jobs", type=click.IntRange(1, 16), default=1, show_default=True, help="How many runs at a time.")
+@click.option(
+    "--control", is_flag=True, help="Run the same faults on nodes without the bugs; these control runs must pass."
+)
+@click.option("--seed", type=int, help="The random seed. Default: a random value, which is printed.")
+@click.option("--jobs", type=click.IntRange(1, 16), default=1, show_default=True, help="The number of concurrent runs.")
 @click.option("--out", type=click.Path(path_type=Path), default=Path("chaos-reports"), show_default=True)
 def self_check(bugs: Sequence[str], control: bool, seed: int | None, jobs: int, out: Path) -> None:  # noqa: FBT001
-    """Give nodes known bugs, one after the other, and see that the checkers notice each. By default all bugs.
+    """Inject known bugs one at a time, and verify that the checkers detect each. Default: all bugs.
 
     \b
     Examples:
@@ -147,7 +153,7 @@ def self_check(bugs: Sequence[str], control: bool, seed: int | None, jobs: int, 
 def replay(folder: Path, out: Path) -> None:
     """Run a report's scenario again with the same seed, nodes, length and host.
 
-    The choices are the same; what the machine decides, as who is elected, is not.
+    The random choices are repeated; timing-dependent results, such as elections, are not.
 
     Example: holdfast-chaos replay chaos-reports/kill-leader-7
     """
@@ -165,7 +171,7 @@ def replay(folder: Path, out: Path) -> None:
 @main.command("report")
 @click.argument("folders", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True, file_okay=False))
 def show(folders: Sequence[Path]) -> None:
-    """Show one table over the reports in these folders.
+    """Summarize the reports in these folders as one table.
 
     Example: holdfast-chaos report chaos-reports/*
     """
@@ -180,10 +186,13 @@ def show(folders: Sequence[Path]) -> None:
 @main.command("results")
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option(
-    "--write", "file", type=click.Path(path_type=Path, dir_okay=False), help="A file, instead of the terminal."
+    "--write",
+    "file",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Write the page to this file instead of printing it.",
 )
 def show_results(folder: Path, file: Path | None) -> None:
-    """Write the page over runs that were made together: `--out` of their command.
+    """Generate the results page for a set of runs, given their `--out` folder.
 
     Example: holdfast-chaos results chaos-reports/all --write chaos/RESULTS.md
     """
@@ -200,9 +209,9 @@ def show_results(folder: Path, file: Path | None) -> None:
 @main.command()
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--format", "form", type=click.Choice(["jepsen", "porcupine"]), required=True)
-@click.option("--out", type=click.Path(path_type=Path), help="A folder; by default the report's own.")
+@click.option("--out", type=click.Path(path_type=Path), help="The output folder. Default: the report's folder.")
 def export(folder: Path, form: Literal["jepsen", "porcupine"], out: Path | None) -> None:
-    """Write what a report's clients saw of registers in a form that other checkers read.
+    """Export the register history of a report for external checkers.
 
     jepsen: history.edn, of jepsen.independent tuples. porcupine: one log a register, numbered in the order of their
     names.

@@ -21,7 +21,7 @@ FULL = full_disk("all", left_mib=24)
 SCENARIOS = [
     Scenario(
         name="disk-full",
-        summary="The disk of a follower is full, then that of the leader.",
+        summary="A follower's disk fills up, then the leader's.",
         setup=[size_limited_disks(192)],
         timeline=[at(4, full_disk("follower"), until=11), at(18, full_disk("leader"), until=25)],
         duration_s=32,
@@ -32,7 +32,7 @@ SCENARIOS = [
     # no node ends, and service comes back by itself when there is room.
     Scenario(
         name="all-disks-full",
-        summary="The disks of all nodes fill together; writes are refused until there is room, reads go on.",
+        summary="All disks fill up together; writes are rejected until space is freed, and reads continue.",
         setup=[size_limited_disks(192)],
         timeline=[at(3, FULL, until=13)],
         duration_s=18,
@@ -45,7 +45,7 @@ SCENARIOS = [
     # Each node stops at once, and nothing that it acknowledged is lost.
     Scenario(
         name="disk-fails-to-sync",
-        summary="A sync fails on a follower, then on the leader, then on a majority.",
+        summary="fsync fails on a follower, then on the leader, then on a majority.",
         setup=[prepare_disks],
         timeline=[
             at(3, failing_sync("follower"), until=8),
@@ -58,14 +58,14 @@ SCENARIOS = [
     ),
     Scenario(
         name="slow-disks",
-        summary="The syncs of one node, then of a majority, take four tenths of a second.",
+        summary="fsync takes 0.4 s on one node, then on a majority.",
         setup=[prepare_disks],
         timeline=[at(3, slow_sync("follower", 400), until=11), at(13, slow_sync("majority", 400), until=21)],
         duration_s=24,
     ),
     Scenario(
         name="power-loss",
-        summary="The power of all nodes fails, with all that was not synced; then that of one in a write.",
+        summary="All nodes lose power and their unsynced data; then one node loses power during a write.",
         workload=[Registers(clients=8, reads=0.2)],
         setup=[prepare_disks],
         timeline=[
@@ -78,7 +78,7 @@ SCENARIOS = [
     # Each node says so when it starts, serves nothing, and is rebuilt from the others. The snapshot is refused.
     Scenario(
         name="flipped-bits",
-        summary="Bits of a stopped node's log, of another's data, of a saved snapshot are flipped.",
+        summary="Bits are flipped in a stopped node's log, in another node's data and in a saved snapshot.",
         timeline=[
             at(2, restore_damaged()),
             at(4, flipped_bits("follower", "log"), until=8),

@@ -45,7 +45,7 @@ RESTORE: Measure = between_s("restore_s", CUT_OFF, SERVED)
 SCENARIOS = [
     Scenario(
         name="incident-isolation-before",
-        summary="A network rule and a DNS change cut applications off, and a certificate ends; customers tell.",
+        summary="A network rule and a DNS change cut off applications, and a certificate expires; customers report it.",
         workload=[APPLICATIONS, HealthChecks(alarms=False)],
         timeline=[
             at(0, UPDATE),

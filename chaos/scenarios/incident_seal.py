@@ -159,7 +159,7 @@ SCENARIOS = [
     # so that somebody begins anew here where the peer would have.
     _after_maintenance(
         "before",
-        "Maintenance parts five nodes, all seal, and each is unsealed by hand; a share mistyped, a holder late.",
+        "Maintenance partitions five nodes; all seal and are unsealed manually, with a typo and a late share.",
         at(25 * MINUTE_S, LOOKS),
         at(26 * MINUTE_S, FIRST),
         at(60 * MINUTE_S, MISTYPED),
@@ -176,7 +176,7 @@ SCENARIOS = [
     # No node has kept its keys, so that peers alone help nobody; once one node is unsealed, no other needs a share.
     _after_maintenance(
         "after-peers",
-        "The same maintenance; three shares at one node, and the others have the key from it.",
+        "The same maintenance; three shares unseal one node, which sends the root key to the others.",
         at(25 * MINUTE_S, LOOKS),
         at(26 * MINUTE_S, FIRST),
         at(28 * MINUTE_S, MISTYPED),
@@ -188,7 +188,7 @@ SCENARIOS = [
     ),
     _after_maintenance(
         "after-auto",
-        "The same maintenance; nodes unseal themselves with an unseal provider.",
+        "The same maintenance; the nodes auto-unseal.",
         provider=PROVIDER,
         on_return="auto",
         attempt=remark("nobody had to do anything"),
@@ -196,7 +196,7 @@ SCENARIOS = [
     ),
     _after_maintenance(
         "after-provider-down",
-        "The same maintenance takes the unseal provider too; three shares at one node unseal all five.",
+        "The same maintenance also disables auto-unseal; three shares at one node unseal all five.",
         at(10 * MINUTE_S, PROVIDER.gone()),
         at(25 * MINUTE_S, LOOKS),
         at(26 * MINUTE_S, FIRST_FOR_ALL),

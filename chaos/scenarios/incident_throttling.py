@@ -176,7 +176,7 @@ NAIVE, PATIENT = Rollout(FOR_EVERYBODY), Rollout(FOR_THE_ROLLOUT)
 SCENARIOS = [
     _deployment(
         "before",
-        "500 services with naive clients start at once over a rate limit that holds for everybody.",
+        "500 services with naive clients start together and exceed a global rate limit.",
         NAIVE,
         at(0, do(BEGINS, NAIVE.begin("naive"))),
         at(20 * MINUTE_S, do(ROLLBACK, NAIVE.roll_back)),
@@ -188,7 +188,7 @@ SCENARIOS = [
     # These clients wait as they are told, ask once for what many want, and keep it.
     _deployment(
         "after",
-        "500 services with patient clients and caches start at once over the same rate limit.",
+        "500 services with backoff and caching start together under the same rate limit.",
         PATIENT,
         at(0, do(BEGINS, PATIENT.begin("patient"))),
         at(36 * MINUTE_S, do(ROLLBACK, PATIENT.roll_back)),

@@ -18,14 +18,14 @@ TWICE = clone("follower")
 SCENARIOS = [
     Scenario(
         name="half-the-cluster-replaced",
-        summary="Members are replaced by others, one by one, while clients write; the leader among them.",
+        summary="Members, including the leader, are replaced one by one while clients write.",
         timeline=[at(3, replace_member("follower")), at(16, replace_member("leader"))],
         duration_s=34,
         recovery_s=90,
     ),
     Scenario(
         name="old-disk-image",
-        summary="A node comes back with the disk that it had some time ago, votes and acknowledgements forgotten.",
+        summary="A node restarts from an old disk image, without its later votes and acknowledgements.",
         timeline=[at(2, take_image("node-3")), at(10, restore_image("node-3"))],
         duration_s=26,
         invariants=safe(may_end=None),
@@ -34,14 +34,14 @@ SCENARIOS = [
     # The leader is killed for a while, so that the node which runs twice is needed for a quorum.
     Scenario(
         name="cloned-node",
-        summary="A copy of a node's machine runs beside it, with the same name, certificate and disk.",
+        summary="A clone of a node runs alongside it, with the same id, certificate and disk contents.",
         timeline=[at(2, TWICE, until=26), at(10, step_down()), at(14, kill("leader"), until=22)],
         duration_s=30,
         invariants=safe(ServesThrough(TWICE.name, within_s=6, pause_s=6)),
     ),
     Scenario(
         name="kill-while-a-snapshot-is-sent",
-        summary="A node that was away needs a snapshot; whoever sends it is killed, and then the receiver.",
+        summary="A lagging node needs a snapshot; the sender is killed, and then the receiver.",
         workload=[Registers(clients=8, reads=0.2)],
         timeline=[
             at(2, leave_behind("follower"), until=10),
@@ -56,7 +56,7 @@ SCENARIOS = [
     # The first cluster follows the other one when it comes back.
     Scenario(
         name="lost-site",
-        summary="Two clusters lose leaders and each other; the primary's site fails, the secondary is promoted.",
+        summary="Two clusters lose their leaders and their link; the primary fails and the secondary is promoted.",
         workload=[CopiedWrites()],
         timeline=[
             at(2, kill("leader"), until=6),

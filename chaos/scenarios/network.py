@@ -23,7 +23,7 @@ SCENARIOS = [
     # The majority elects another leader; the old one answers nothing.
     Scenario(
         name="partition-majority",
-        summary="The leader is cut off with a minority, twice; the majority goes on.",
+        summary="The leader is partitioned into a minority, twice; the majority keeps serving.",
         nodes=5,
         timeline=[
             at(3, part_leader_with_minority(), until=12),
@@ -37,7 +37,7 @@ SCENARIOS = [
     # What it was asked and did not commit is never acknowledged, and what it acknowledged is never lost.
     Scenario(
         name="deposed-leader",
-        summary="A leader with writes under way is cut off alone.",
+        summary="The leader is isolated with writes in flight.",
         workload=[Registers(reads=0.2, cas=0.4, clients=8)],
         timeline=[at(3, isolate("leader"), until=9), at(13, isolate("leader"), until=19)],
         duration_s=22,
@@ -55,7 +55,7 @@ SCENARIOS = [
     # It must step down, though its heartbeats keep the others quiet.
     Scenario(
         name="leader-is-deaf",
-        summary="The leader is heard by all and hears nobody.",
+        summary="The leader can send but cannot receive.",
         nodes=5,
         timeline=[at(3, deafen("leader"), until=11), at(15, deafen("leader"), until=22)],
         duration_s=25,
@@ -63,14 +63,14 @@ SCENARIOS = [
     # The others elect another one, and it learns so.
     Scenario(
         name="leader-is-mute",
-        summary="The leader hears all and is heard by nobody.",
+        summary="The leader can receive but cannot send.",
         nodes=5,
         timeline=[at(3, silence("leader"), until=11), at(15, silence("leader"), until=22)],
         duration_s=25,
     ),
     Scenario(
         name="flapping-link",
-        summary="The links of a follower, then of the leader, come and go twice a second.",
+        summary="The links of a follower, then of the leader, flap twice per second.",
         nodes=5,
         timeline=[at(2, flapping("follower"), until=12), at(14, flapping("leader"), until=24)],
         duration_s=27,
@@ -79,7 +79,7 @@ SCENARIOS = [
     # Two halves that overlap in one node: there is one leader at most, and writes go on or stop, and nothing else.
     Scenario(
         name="bridge",
-        summary="Five nodes, and only one of them hears all the others.",
+        summary="Five nodes, of which only one can reach all the others.",
         nodes=5,
         timeline=[at(3, bridge(), until=13), at(17, bridge(), until=24)],
         duration_s=27,
@@ -87,7 +87,7 @@ SCENARIOS = [
     # Each sees a majority, and no two the same one.
     Scenario(
         name="ring",
-        summary="Five nodes in a ring, each of which hears its two neighbours only.",
+        summary="Five nodes in a ring; each reaches only its two neighbours.",
         nodes=5,
         timeline=[at(3, ring(), until=14)],
         duration_s=18,
@@ -109,7 +109,7 @@ SCENARIOS = [
     ),
     Scenario(
         name="bad-network",
-        summary="Links lose, delay, double, reorder and damage packets; then one is late, then all are narrow.",
+        summary="Packets are lost, delayed, duplicated, reordered and corrupted; then latency and bandwidth degrade.",
         timeline=[
             at(
                 3,
@@ -124,7 +124,7 @@ SCENARIOS = [
     ),
     Scenario(
         name="dns-lies",
-        summary="DNS confuses nodes with each other, then knows none, while nodes are killed.",
+        summary="DNS returns the wrong nodes' addresses, then none, while nodes are killed.",
         timeline=[
             at(2, lying_names("all", "swapped"), until=9),
             at(3, kill("follower"), until=5),

@@ -19,7 +19,7 @@ GONE = lose("minority")
 SCENARIOS = [
     Scenario(
         name="kill-leader",
-        summary="kill -9 of the leader, three times, each back after some seconds.",
+        summary="The leader is killed (SIGKILL) three times, and restarted after a few seconds each time.",
         timeline=[
             at(3, kill("leader"), until=7),
             at(11, kill("leader"), until=15),
@@ -48,7 +48,7 @@ SCENARIOS = [
     # Nobody removes the two, and the log is trimmed meanwhile.
     Scenario(
         name="dead-minority",
-        summary="Two of five nodes are gone for good; the others serve on, though one is killed and leadership moves.",
+        summary="Two of five nodes are lost permanently; the rest keep serving through a kill and a leader change.",
         nodes=5,
         timeline=[at(3, GONE), at(8, step_down()), at(12, kill("leader"), until=14), at(24, step_down())],
         duration_s=28,
@@ -58,7 +58,7 @@ SCENARIOS = [
     # It is asked for reads the moment it goes on.
     Scenario(
         name="pause-the-leader",
-        summary="The leader is stopped for longer than its lease and longer than the grace, and goes on.",
+        summary="The leader is paused for longer than its lease and the quorum loss grace period, then resumed.",
         workload=[Registers(reads=0.7, clients=8)],
         timeline=[at(3, pause("leader"), until=5), at(9, pause("leader"), until=16), at(20, pause("leader"), until=21)],
         duration_s=24,
@@ -67,7 +67,7 @@ SCENARIOS = [
     # Whoever wakes serves nothing before it has looked.
     Scenario(
         name="pause-all",
-        summary="All nodes are stopped for longer than the grace, as when a host is suspended.",
+        summary="All nodes are paused for longer than the quorum loss grace period, as when a host is suspended.",
         workload=[Registers(reads=0.7)],
         timeline=[at(3, pause("all"), until=9)],
         duration_s=14,
@@ -83,7 +83,7 @@ SCENARIOS = [
     ),
     Scenario(
         name="step-down-storm",
-        summary="Leadership is handed on again and again under load.",
+        summary="Leadership is transferred repeatedly under load.",
         workload=[Registers(clients=8), Tokens()],
         timeline=[at(second, step_down()) for second in range(2, 22, 2)],
         duration_s=24,
@@ -91,7 +91,7 @@ SCENARIOS = [
     ),
     Scenario(
         name="few-files-and-little-memory",
-        summary="A follower is left with the file descriptors that it has, then with little memory more than it uses.",
+        summary="A follower runs out of file descriptors, then runs low on memory.",
         timeline=[at(3, few_files("follower"), until=11), at(14, little_memory("follower"), until=20)],
         duration_s=26,
         ends=frozenset({70, -6}),
@@ -114,7 +114,7 @@ SCENARIOS = [
     # else has written: the old write must not come a second time.
     Scenario(
         name="suspended-client",
-        summary="A client is suspended in the middle of a write, until the cluster has forgotten that write.",
+        summary="A client is suspended during a write, until the cluster's deduplication record has expired.",
         workload=[
             Registers(clients=2, rate=5),
             Registers(1, clients=1, rate=4, reads=1, prefix="asleep", name="readers"),

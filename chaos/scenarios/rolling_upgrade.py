@@ -43,7 +43,7 @@ def rolling_upgrade(world: World) -> Injection:
 SCENARIOS = [
     Scenario(
         name="rolling-upgrade",
-        summary="Nodes of an older installation are replaced one by one by the present one, under load.",
+        summary="Nodes are upgraded one by one from an older installation, under load.",
         workload=[Registers(clients=4), Tokens(), Audited()],
         timeline=[at(3, rolling_upgrade()), at(26, step_down())],
         duration_s=30,

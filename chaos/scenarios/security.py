@@ -36,7 +36,7 @@ HANGS_FOR_LEADER = RECEIVER.hanging("leader")
 SCENARIOS = [
     Scenario(
         name="rekey-under-fault",
-        summary="The shares of the root key are replaced while the leader is killed and the network parts.",
+        summary="A rekey runs while the leader is killed and the network is partitioned.",
         timeline=[
             at(2, isolate("follower"), until=8),
             at(3, rekey()),
@@ -48,7 +48,7 @@ SCENARIOS = [
     # The new shares open a node that was killed; when the provider is back, a node unseals itself with it.
     Scenario(
         name="keys-change-without-provider",
-        summary="Unseal keys and data key are replaced while the unseal provider is dead.",
+        summary="A rekey and a data key rotation run while the auto-unseal provider is down.",
         timeline=[
             at(0, do("the root key is wrapped by an unseal provider too", PROVIDER.add)),
             at(2, PROVIDER.gone(), until=13),
@@ -65,7 +65,7 @@ SCENARIOS = [
     # The node that is killed meanwhile starts again with the renewed certificate only.
     Scenario(
         name="certificate-ends",
-        summary="The leader's certificate ends under load, then those of all nodes; they are renewed too late.",
+        summary="The leader's certificate expires under load, then all certificates; they are renewed too late.",
         timeline=[
             at(2, expiring_certificate("leader", 2), until=8),
             at(10, expiring_certificate("all", 3), until=18),
@@ -85,7 +85,7 @@ SCENARIOS = [
     # None is lost, and none lives long after its time.
     Scenario(
         name="leases-through-kills",
-        summary="Leases run out while leaders are killed and cut off.",
+        summary="Leases expire while leaders are killed and partitioned.",
         workload=[Leases(), Registers(clients=2)],
         timeline=[at(6, kill("leader"), until=9), at(16, isolate("leader"), until=24), at(30, kill("all"), until=31)],
         duration_s=40,
@@ -94,7 +94,7 @@ SCENARIOS = [
     ),
     Scenario(
         name="audit-through-kills",
-        summary="Every answer has its audit line, though nodes are killed while they write it and leadership moves.",
+        summary="Every response has an audit entry, although nodes are killed and leadership changes.",
         workload=[Audited(), Registers(clients=2)],
         timeline=[at(3, kill("leader"), until=6), at(10, step_down()), at(13, isolate("leader"), until=18)],
         duration_s=22,
@@ -104,7 +104,7 @@ SCENARIOS = [
     # with the device.
     Scenario(
         name="blocked-audit-device",
-        summary="The only audit device hangs for the leader, which hands over, then for all.",
+        summary="The only audit device hangs for the leader, which steps down, and then for all nodes.",
         workload=[Audited(enable=RECEIVER.enable), Registers(clients=2)],
         timeline=[at(2, HANGS_FOR_LEADER, until=12), at(15, RECEIVER.hanging(), until=21)],
         duration_s=23,
