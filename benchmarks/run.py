@@ -56,15 +56,15 @@ def parse(text: str) -> Spec:
     """See FORMS. Raises ServerError."""
     found = _SPEC.fullmatch(text)
     if found is None:
-        raise ServerError(f"{text} names no server; see --help")
+        raise ServerError(f"{text} is not a valid server; see --help")
     given = {name: value or "" for name, value in found.groupdict().items()}
     spec = Spec(
         given["kind"], given["commit"], given["address"], tuple(map(int, filter(None, given["pids"].split(","))))
     )
     if spec.kind == "vault" and spec != Spec("vault", "", "", ()):
-        raise ServerError("vault is started here; one that runs already is vault-http=https://HOST:PORT")
+        raise ServerError("vault starts its own nodes; for a running server use vault-http=https://HOST:PORT")
     if spec.kind.startswith("vault-") and (spec.commit or not spec.address):
-        raise ServerError(f"{spec.kind} is a server that runs already: name its address")
+        raise ServerError(f"{spec.kind} uses a running server: give its address")
     if (spec.commit and spec.address) or (spec.pids and not spec.address):
         raise ServerError(f"{text} says both to start a server and to use one that runs")
     return spec

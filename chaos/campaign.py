@@ -160,7 +160,7 @@ class Runs:
         self._say(f"{scenario.name}: {scenario.summary}\nseed {settings.seed}, report in {settings.folder}")
         host, reason = where(scenario, job.host)
         if scenario.upgrades and settings.former is None:
-            host, reason = "", "it needs an older installation to begin with: --from"
+            host, reason = "", "it needs an older installation to start from: use --from"
         if not host:
             self._say(f"NOT RUN: {reason}")
             made = not_run(scenario, settings, reason)
@@ -195,11 +195,11 @@ class Runs:
         if not settings.keep:
             shutil.rmtree(settings.folder / NODES_FOLDER, ignore_errors=True)
         shutil.rmtree(settings.folder / "hosts", ignore_errors=True)
-        late = [f"it took longer than {running.job.limit_s:.0f} s and was ended"] if running.late else []
+        late = [f"it timed out after {running.job.limit_s:.0f} s and was terminated"] if running.late else []
         try:
             made = outcome.read(settings.folder)
         except outcome.NoReport:
-            made = not_run(scenario, settings, f"the process of the run ended with status {status} and left no verdict")
+            made = not_run(scenario, settings, f"the run's process exited with status {status} and left no verdict")
             made = msgspec.structs.replace(made, result=Result.FAIL, host=running.host)
             report.write(made, [], settings.folder)
         if late:
@@ -271,7 +271,9 @@ def read(folder: Path) -> tuple[Campaign, list[Outcome]]:
     try:
         campaign = msgspec.json.decode((folder / FILE).read_bytes(), type=Campaign)
     except FileNotFoundError as problem:
-        raise outcome.NoReport(f"{folder} holds no {FILE}: several runs leave one there together") from problem
+        raise outcome.NoReport(
+            f"{folder} holds no {FILE}: use the --out folder of a command that ran several scenarios"
+        ) from problem
     except msgspec.MsgspecError as problem:
         raise outcome.NoReport(f"{folder / FILE} is damaged: {problem}") from problem
     return campaign, [outcome.read(folder / name) for name in campaign.folders]

@@ -221,7 +221,7 @@ def export(folder: Path, form: Literal["jepsen", "porcupine"], out: Path | None)
     try:
         entries = history.read(folder / outcome.HISTORY)
     except (OSError, history.HistoryError) as problem:
-        raise click.ClickException(f"{folder} holds no history that can be read: {problem}") from problem
+        raise click.ClickException(f"{folder} has no readable history: {problem}") from problem
     target = out or folder
     target.mkdir(parents=True, exist_ok=True)
     for path in exports.write(entries, form, target):
@@ -236,7 +236,7 @@ def _wanted(names: Sequence[str], tag: str | None, *, everything: bool, upgrades
         there = [one for one in map(catalogue.load, catalogue.names()) if not tag or tag in one.tags]
         chosen += [one.name for one in there if upgrades or not one.upgrades]
         if left_out := [one.name for one in there if one.upgrades and not upgrades and one.name not in names]:
-            click.echo(f"left out, for want of an older installation (--from): {', '.join(left_out)}")
+            click.echo(f"skipped because no older installation was given (--from): {', '.join(left_out)}")
     if not chosen:
         raise ScenarioError("name a scenario, or --all, or --tag; `holdfast-chaos list` shows them")
     return [catalogue.load(name) for name in dict.fromkeys(chosen)]

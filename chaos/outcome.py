@@ -81,7 +81,7 @@ def read(folder: Path) -> Outcome:
     try:
         return msgspec.json.decode((folder / FILE).read_bytes(), type=Outcome)
     except FileNotFoundError as problem:
-        raise NoReport(f"{folder} holds no {FILE}: it is no report, or its run was killed") from problem
+        raise NoReport(f"{folder} holds no {FILE}: it is not a report folder, or its run was killed") from problem
     except msgspec.MsgspecError as problem:
         raise NoReport(f"{folder / FILE} is damaged: {problem}") from problem
 

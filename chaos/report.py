@@ -74,8 +74,8 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
         ]
         parts.append("## What happened\n" + head + "\n".join(lines))
     parts.append(
-        f"`{HISTORY}` is the whole history, `logs/` the nodes' logs. "
-        "What the machine decided (elections, the order of answers) is not repeated by the same seed."
+        f"`{HISTORY}` is the complete history, and `logs/` has the nodes' logs. The same seed does not repeat"
+        " timing-dependent events (elections, the order of responses)."
     )
     return "\n\n".join(parts) + "\n"
 

@@ -98,7 +98,7 @@ class Run:
                     replicas = self._agreement(cluster)
                     monitor.note_ends()
             except (KeyboardInterrupt, Exception) as problem:  # noqa: BLE001  the verdict says what it was
-                self.problems.append(f"the run broke off: {str(problem) or type(problem).__name__}")
+                self.problems.append(f"the run was aborted: {str(problem) or type(problem).__name__}")
             finally:
                 history.note(RUNNER, "phase", value="end")
                 if cluster is not None:
@@ -198,7 +198,7 @@ class Run:
         try:
             workload.run(world, stop)
         except Exception as problem:  # noqa: BLE001  a workload that broke is reported with the others
-            self.problems.append(f"the workload {workload.name} broke: {type(problem).__name__}: {problem}")
+            self.problems.append(f"the workload {workload.name} crashed: {type(problem).__name__}: {problem}")
 
     def _recover(self, cluster: ChaosCluster, world: World) -> bool:
         """Have everything up again, and the cluster serve in time."""
@@ -247,7 +247,7 @@ class Run:
         for node in nodes.values():
             if unforeseen := set(node.exit_codes) - self.scenario.ends:
                 codes = ", ".join(map(str, sorted(unforeseen)))
-                self.problems.append(f"{node.node_id} ended without being asked (exit code {codes}); see its log")
+                self.problems.append(f"{node.node_id} exited unexpectedly (exit code {codes}); see its log")
         evidence = Evidence(self.settings.folder, nodes, world.facts if world is not None else {})
         judgements = [self._checked(index, history, evidence) for index in range(len(self.scenario.invariants))]
         measures = {m.name: self._measured(m, history, evidence) for m in [*ALWAYS, *self.scenario.measures]}
@@ -275,14 +275,14 @@ class Run:
         try:
             verdict = checker.check(history.entries, evidence)
         except Exception as problem:  # noqa: BLE001  a checker that breaks has not decided
-            return Judgement(checker.name, None, f"the checker broke: {type(problem).__name__}: {problem}")
+            return Judgement(checker.name, None, f"the checker crashed: {type(problem).__name__}: {problem}")
         return Judgement(verdict.checker, verdict.ok, verdict.summary, dict(verdict.details))
 
     def _measured(self, measure: Measure, history: History, evidence: Evidence) -> float | int | str | None:
         try:
             return measure.measure(history.entries, evidence)
         except Exception as problem:  # noqa: BLE001  the others and the verdict are worth having
-            self.problems.append(f"the measure {measure.name} broke: {type(problem).__name__}: {problem}")
+            self.problems.append(f"the measure {measure.name} crashed: {type(problem).__name__}: {problem}")
             return None
 
     def _tidy(self) -> None:

@@ -147,7 +147,7 @@ _ONE_NODE = {"end-unexpectedly": ("node-2",), "wrong-digest": ("node-2",)}
 def _control(bug: str) -> Scenario:
     return Scenario(
         name=CONTROL + bug,
-        summary=f"What shows the bug {bug}, done to nodes that do not have it.",
+        summary=f"Control run: the faults that expose the bug {bug}, on nodes without it.",
         tags=frozenset({"control"}),
         **{**_SHOWN_BY[bug], "ends": frozenset()},
     )

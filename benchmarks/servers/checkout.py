@@ -26,7 +26,7 @@ def check_out(ref: str, folder: Path) -> Path:
         capture_output=True, check=False,
     )  # fmt: skip
     if done.returncode != 0:
-        raise ServerError(f"commit {ref} cannot be had from {_ROOT}: {done.stderr.decode().strip()}")
+        raise ServerError(f"cannot check out commit {ref} from {_ROOT}: {done.stderr.decode().strip()}")
     folder.mkdir()
     subprocess.run(["tar", "-x", "-C", str(folder)], input=done.stdout, check=True)  # noqa: S607
     return folder / "src"

@@ -35,7 +35,7 @@ class VaultHttp:
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ServerError(f"{name} needs an address such as https://127.0.0.1:8200")
         if parts.scheme == "http" and not http1:
-            raise ServerError(f"{name} is spoken to without TLS, which needs HTTP/1.1: name it vault-http1")
+            raise ServerError(f"{name} is contacted without TLS, which requires HTTP/1.1: use vault-http1")
         self.name = name
         self._address = f"{parts.hostname}:{parts.port or 8200}"
         self._http1 = http1

@@ -40,8 +40,8 @@ class ServesThrough:
         ]
         what = "writes" if self.served == WRITES else ", ".join(self.served)
         return verdict(
-            self.name, silent, f"{what} were done within {self.within_s:g} s, {len(held)} times, during: {self.fault}",
-            f"times nothing was done for too long ({what}) during: {self.fault}", len(held),
+            self.name, silent, f"{what} succeeded within {self.within_s:g} s, {len(held)} times, during: {self.fault}",
+            f"periods of unavailability were too long ({what}) during: {self.fault}", len(held),
         )  # fmt: skip
 
     def _silent(self, since: int, until: int, ends: Sequence[int]) -> list[tuple[int, int]]:

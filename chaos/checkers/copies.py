@@ -22,13 +22,13 @@ class CopiedIsKept:
         done = [operation for operation in operations(entries) if operation.outcome == "ok"]
         lists = {operation.invoke.key: set(_value(operation)) for operation in done if _is_final(operation)}
         if len(lists) != 2:
-            return Verdict(self.name, None, "the clusters were not both asked for what they have in the end")
+            return Verdict(self.name, None, "the final contents of both clusters were not read")
         there, unsent = (lists[path] for path in sorted(lists, key=lambda path: path.startswith("sys/")))
         written = {operation.invoke.key: operation for operation in done if operation.invoke.f == "write"}
         reported = _reported(done, written)
         broken = {
-            "reported as copied and not there": sorted(reported - there),
-            "neither there nor listed as not sent": sorted(written.keys() - there - unsent),
+            "reported as replicated but missing": sorted(reported - there),
+            "missing and not listed as unsent": sorted(written.keys() - there - unsent),
         }
         if any(broken.values()):
             said = "; ".join(f"{len(names)} {what}" for what, names in broken.items() if names)
@@ -37,8 +37,8 @@ class CopiedIsKept:
         return Verdict(
             self.name,
             True if reported else None,
-            f"{len(written)} acknowledged writes: {len(reported)} reported as copied are there, {missing} had not been "
-            "sent and are listed",
+            f"{len(written)} acknowledged writes: {len(reported)} reported as replicated are present,"
+            f" {missing} were unsent and are listed",
             {"acknowledged": len(written), "reported": len(reported), "not_sent": missing},
         )
 

@@ -51,9 +51,12 @@ class NoUnexpectedEnd:
             {"node": name, "exit_codes": codes} for name, codes in ends.items() if name not in self.allowed
         ]
         return verdict(
-            self.name, wrong, f"{len(evidence.nodes)} nodes ran on or were stopped", "nodes ended by themselves",
+            self.name,
+            wrong,
+            f"{len(evidence.nodes)} nodes kept running or were stopped by the harness",
+            "nodes exited unexpectedly",
             len(evidence.nodes),
-        )  # fmt: skip
+        )
 
 
 @dataclass(frozen=True)
@@ -67,7 +70,7 @@ class NothingReadable:
         """See Checker."""
         markers = [str(marker).encode() for marker in evidence.facts.get(MARKERS, ())]
         if not markers:
-            return Verdict(self.name, None, "no workload said what must not be readable")
+            return Verdict(self.name, None, "no workload registered secret markers to search for")
         captures = [Path(path) for path in evidence.facts.get(CAPTURES, ())]
         if any(path.stat().st_size == 0 for path in captures):
             return Verdict(self.name, None, "nothing was captured from the wire")
@@ -80,7 +83,7 @@ class NothingReadable:
         where = f"disks, logs, and {wire_mib:.1f} MiB from the wire" if captures else "disks and logs"
         return verdict(
             self.name, found, f"{len(markers)} markers are in none of {read} files ({where})",
-            "files show what was written as a secret", read,
+            "files contain secret data in plaintext", read,
         )  # fmt: skip
 
 
@@ -117,8 +120,8 @@ class EverythingAudited:
             {"entry": op.invoke.index, "path": op.invoke.key} for op in served if not recorded[op.invoke.key]
         ]
         return verdict(
-            self.name, missing, f"{len(served)} answers have their lines in {len(files)} logs",
-            "answers have no line in any audit log", len(served),
+            self.name, missing, f"{len(served)} responses have audit entries in {len(files)} logs",
+            "responses have no entry in any audit log", len(served),
         )  # fmt: skip
 
 
@@ -145,7 +148,7 @@ class Recovers:
         """See Checker."""
         took_s = serving_after_healing_s(entries)
         if took_s is None:
-            return Verdict(self.name, False, "nobody was served after everything was healed")
+            return Verdict(self.name, False, "no request succeeded after all faults were healed")
         summary = f"served {took_s:.2f} s after healing; {self.within_s:g} s are allowed"
         return Verdict(self.name, took_s <= self.within_s, summary)
 

@@ -62,7 +62,7 @@ class LeasesKeepTime:
                 elif not alive and ended < min(lease.until_least, lease.ended_least):
                     wrong.append({"lease": key, "entry": probe.invoke.index, "lost": True})
         return verdict(
-            self.name, wrong, f"{len(leases)} leases kept their time", "times a lease was lost or outlived its time",
+            self.name, wrong, f"{len(leases)} leases expired on time", "times a lease was lost or outlived its TTL",
             looked_at,
         )  # fmt: skip
 

@@ -31,12 +31,12 @@ class Linearizable:
         if not operations:
             return Verdict(self.name, None, "there is no operation on a register in the history")
         if not wrong:
-            return Verdict(self.name, True, f"{operations} operations on {len(keys)} keys have an order")
+            return Verdict(self.name, True, f"{operations} operations on {len(keys)} keys are linearizable")
         key, violation = next(iter(wrong.items()))
         shown = dict(list(wrong.items())[:SHOWN_MAX])
         return Verdict(
             self.name,
             False,
-            f"{len(wrong)} of {len(keys)} keys cannot be explained; {key}: {violation.reason}",
+            f"{len(wrong)} of {len(keys)} keys are not linearizable; {key}: {violation.reason}",
             {name: {"reason": one.reason, "entries": list(one.indices)} for name, one in shown.items()},
         )

@@ -19,7 +19,7 @@ def verdict(name: str, wrong: Sequence[object], fine: str, broken: str, looked_a
     """A verdict that names some of what is wrong. Looking at nothing decides nothing."""
     if wrong:
         return Verdict(name, False, f"{len(wrong)} {broken}", {"shown": list(wrong[:SHOWN_MAX]), "count": len(wrong)})
-    return Verdict(name, True if looked_at else None, fine if looked_at else "the history has nothing to look at")
+    return Verdict(name, True if looked_at else None, fine if looked_at else "the history has no operations to check")
 
 
 @dataclass(frozen=True)
@@ -57,7 +57,11 @@ class NothingLost:
         if unread and not lost:
             return Verdict(self.name, None, f"{len(unread)} keys have no final read", {"keys": unread[:SHOWN_MAX]})
         return verdict(
-            self.name, lost, f"{looked_at} acknowledged writes are all there", "acknowledged writes are lost", looked_at
+            self.name,
+            lost,
+            f"{looked_at} acknowledged writes are all present",
+            "acknowledged writes are lost",
+            looked_at,
         )
 
 
@@ -81,9 +85,7 @@ class NothingStale:
                 newest = seen[before - 1][1] if before else 0
                 if step.version < newest:
                     stale.append({"key": key, "entry": step.index, "version": step.version, "known": newest})
-        return verdict(
-            self.name, stale, f"{looked_at} answers were current", "answers were older than what was known", looked_at
-        )
+        return verdict(self.name, stale, f"{looked_at} responses were current", "responses were stale", looked_at)
 
 
 def _newest_by_end(done: Iterable[Step]) -> list[tuple[float, int]]:
@@ -118,9 +120,12 @@ class NothingSealed:
                 wrong.append({"entry": entry.index, "node": entry.node})
         count = sum(map(len, spans.values()))
         return verdict(
-            self.name, wrong, f"{looked_at} answers, {count} times a node was sealed", "answers came from sealed nodes",
+            self.name,
+            wrong,
+            f"{looked_at} responses, {count} times a node was sealed",
+            "responses came from sealed nodes",
             looked_at,
-        )  # fmt: skip
+        )
 
 
 def sealed_spans(entries: Sequence[Entry]) -> dict[str, list[tuple[int, int]]]:

@@ -92,11 +92,11 @@ class _Register:
             self._failed[step.value] = step
         else:
             if step.version < 1:
-                raise _Refuted(f"a write was answered with version {step.version}", step)
+                raise _Refuted(f"a write returned version {step.version}", step)
             if step.act is Act.CAS and step.version != step.expected + 1:
-                raise _Refuted(f"a cas on version {step.expected} was answered with version {step.version}", step)
+                raise _Refuted(f"a cas on version {step.expected} returned version {step.version}", step)
             if (other := self._writes.get(step.version)) is not None:
-                raise _Refuted(f"two writes were answered with version {step.version}", other, step)
+                raise _Refuted(f"two writes returned version {step.version}", other, step)
             self._writes[step.version] = step
 
     def check(self) -> None:
@@ -116,10 +116,10 @@ class _Register:
             write = self._unknown.pop(read.value, None)
             if write is None:
                 if (failed := self._failed.get(read.value)) is not None:
-                    raise _Refuted("a value was read whose write had failed for certain", failed, read)
+                    raise _Refuted("a read returned a value whose write had definitely failed", failed, read)
                 raise _Refuted(f"version {read.version} was read with a value that nobody wrote", read)
             if write.act is Act.CAS and write.expected != read.version - 1:
-                raise _Refuted(f"a cas on version {write.expected} made version {read.version}", write, read)
+                raise _Refuted(f"a cas on version {write.expected} created version {read.version}", write, read)
             self._writes[read.version] = write
         elif write.value != read.value:
             raise _Refuted(f"version {read.version} has two values", write, read)
@@ -155,7 +155,7 @@ class _Register:
             elif free and free[-1].called <= until:
                 self._writes[version] = free.pop()
             else:
-                raise _Refuted(f"nobody can have written version {version}", *([] if limit is None else [limit]))
+                raise _Refuted(f"no operation can have written version {version}", *([] if limit is None else [limit]))
 
     def _earliest_ends(self) -> dict[int, Step]:
         """The operation on each version that ended first."""

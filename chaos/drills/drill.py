@@ -154,16 +154,19 @@ class Drill:
 
     def _break(self, world: World, cluster: ChaosCluster, watch: Watch) -> None:
         """Return once the incident shows."""
-        self._say("It serves an application, the shop. Something is about to happen to it; the clock starts then.")
+        self._say(
+            "The cluster serves an application, the shop. An incident is about to occur; the timer starts with"
+            " the alert."
+        )
         for line in self._incident.prepare:
             self._unseen(line)
         if not world.until(lambda: watch.look().served, SERVES_S):
-            raise FaultError("the cluster of the drill does not serve")
+            raise FaultError("the drill's cluster is not serving requests")
         self._write_environment(cluster, self._incident.inject(world, self._shape))
         for line in self._incident.mishap:
             self._unseen(line)
         if self._incident.stops_applications and not world.until(lambda: not watch.look().served, SERVES_S):
-            raise FaultError("the incident does not show: applications are served")
+            raise FaultError("the incident had no effect: applications are still served")
 
     def _unseen(self, line: str) -> None:
         """Have a line run before people are there. Raises FaultError with what it answered."""

@@ -61,13 +61,14 @@ INCIDENTS = {
     for incident in (
         Incident(
             name="seal",
-            summary="The nodes lose each other, all of them seal, and share holders unseal them.",
+            summary="A network partition isolates every node; all seal, and key share holders unseal them.",
             minutes=15,
             runbook=(
                 "docs/operations/automatic-sealing.md",
                 "docs/operations/start.md#unseal-the-cluster",
             ),
-            alert="The shop cannot read its secrets since a network outage. The network is back; the shop is not.",
+            alert="The shop has been unable to read its secrets since a network outage. The network has recovered,"
+            " but the shop has not.",
             inject=all_seal,
             steps=(
                 NOTICED,
@@ -82,11 +83,12 @@ INCIDENTS = {
         ),
         Incident(
             name="node",
-            summary="A machine and its disk are gone for good, and another one takes its place.",
+            summary="A machine and its disk are lost permanently, and a new machine replaces it.",
             minutes=15,
             runbook=("docs/operations/members.md#remove-a-node", "docs/operations/members.md#add-a-node-by-hand"),
-            alert="$DEAD does not answer: its machine burnt. Applications are served, with one node less to lose. "
-            "A new machine, $NEW, has been set up by hand and runs ($NEW_ADDRESS, to nodes $NEW_CLUSTER_ADDRESS).",
+            alert="$DEAD is unreachable: its machine was destroyed. Applications are still served, with reduced"
+            " failure tolerance. A new machine, $NEW, was set up manually and is running (API $NEW_ADDRESS,"
+            " cluster $NEW_CLUSTER_ADDRESS).",
             inject=leader_is_lost,
             nodes_min=3,
             steps=(
@@ -116,8 +118,8 @@ INCIDENTS = {
             summary="Secrets were removed by mistake, and last night's snapshot has them.",
             minutes=15,
             runbook=("docs/operations/restore.md",),
-            alert="The shop's secrets are gone: a job that tidies up removed them. Last night's snapshot is $SNAPSHOT. "
-            "Writers are stopped.",
+            alert="A cleanup job deleted the shop's secrets. Last night's snapshot is $SNAPSHOT. All writers are"
+            " stopped.",
             prepare=("holdfast operator raft snapshot save $SNAPSHOT",),
             mishap=("holdfast kv metadata delete -yes secret/shop/orders",),
             steps=(
@@ -136,10 +138,11 @@ INCIDENTS = {
         ),
         Incident(
             name="isolation",
-            summary="A network rule that was meant for others refuses an application.",
+            summary="A network rule that was meant for other clients blocks an application.",
             minutes=10,
             runbook=("docs/concepts/network-rules.md#clients-are-cut-off",),
-            alert="The shop is refused since the network team's change of this morning. Its token is the same as ever.",
+            alert="The shop's requests have been denied since this morning's network change. Its token has not"
+            " changed.",
             mishap=("holdfast network-rule write batch -path=secret/data/shop -cidr=192.0.2.0/24 -enforce -force",),
             steps=(
                 NOTICED,
@@ -153,10 +156,10 @@ INCIDENTS = {
         ),
         Incident(
             name="throttling",
-            summary="A rate limit that is too low refuses an application.",
+            summary="A rate limit that is too low throttles an application.",
             minutes=10,
             runbook=("docs/concepts/quotas.md",),
-            alert="Customers are asked to come back later, whenever they order. There are no more orders than usual.",
+            alert="Customers are told to retry later whenever they order. The order volume is normal.",
             mishap=("holdfast write sys/quotas/rate-limit/shop path=secret/data/shop rate=1 interval=1h",),
             steps=(
                 NOTICED,

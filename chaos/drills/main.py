@@ -53,11 +53,11 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
     talk = sys.stderr if form != "table" else sys.stdout
     try:
         with TemporaryFolder() as folder:
-            _say(f"Making a cluster in {folder.path} (nodes: {asked.nodes}); it is removed at the end.", talk)
+            _say(f"Creating a cluster in {folder.path} (nodes: {asked.nodes}); it is removed at the end.", talk)
             drill = Drill(held, asked, folder, lambda line: _say(line, talk), talk.fileno())
             facts, text = drill.hold(rehearse=rehearse)
     except (FaultError, HostError, ClusterError, LocalClusterError, errors.HoldfastError) as problem:
-        raise click.ClickException(f"the drill could not be held: {problem}") from problem
+        raise click.ClickException(f"the drill could not run: {problem}") from problem
     except KeyboardInterrupt:
         _say("The drill was ended, and its cluster is gone.", sys.stderr)
         sys.exit(INTERRUPTED)

@@ -92,7 +92,7 @@ class ProxyHost:
         """Send it to the relay. Raises HostError for packets, and where it cannot know whose connections are."""
         for quality in state.quality.values():
             if quality.loss or quality.duplicate or quality.reorder or quality.corrupt:
-                raise HostError("the host proxy cannot lose, double, reorder or corrupt packets; use vswitch")
+                raise HostError("the host proxy cannot drop, duplicate, reorder or corrupt packets; use vswitch")
         if state != LinkState() and (closed := [node_id for node_id, pid in self._pids.items() if _is_closed(pid)]):
             raise HostError(f"nobody but root sees which connections are those of {', '.join(closed)}")
         self._state = state

@@ -58,7 +58,7 @@ def main(argv: Sequence[str]) -> int:
     try:
         _unshare()
     except (Impossible, OSError) as problem:
-        sys.stderr.write(f"namespaces cannot be had: {problem}\n")
+        sys.stderr.write(f"namespaces cannot be created: {problem}\n")
         return IMPOSSIBLE
     ours, theirs = socket.socketpair()
     child = os.fork()

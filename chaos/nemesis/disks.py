@@ -44,7 +44,7 @@ def size_limited_disks(mebibytes: int) -> Callable[[World], None]:
 
     def mount(world: World) -> None:
         if Capability.MOUNTS.value not in world.capabilities:
-            raise FaultError("file systems are mounted only where the harness has mounts of its own")
+            raise FaultError("mounting file systems requires the harness's own mount namespace")
         for node in world.cluster.nodes.values():
             node.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             command = ["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m,mode=0700", "holdfast-chaos"]
@@ -58,7 +58,7 @@ def size_limited_disks(mebibytes: int) -> Callable[[World], None]:
 def _prepared(world: World, node_id: str) -> DiskShim:
     disk = disk_of(world, node_id)
     if not disk.loaded():
-        raise FaultError(f"the disk of {node_id} cannot be made to misbehave: the scenario's setup lacks prepare_disks")
+        raise FaultError(f"cannot inject disk faults on {node_id}: the scenario's setup lacks prepare_disks")
     return disk
 
 
@@ -103,7 +103,7 @@ def full_disk(world: World, target: Target, *, left_mib: int = 0) -> Injection:
     fillings = [world.cluster.nodes[node_id].data_dir / FILLING for node_id in targets]
     for filling in fillings:
         if not filling.parent.is_mount():
-            raise FaultError(f"{filling.parent} is no disk of its own: the setup lacks size_limited_disks")
+            raise FaultError(f"{filling.parent} is not a separate file system: the setup lacks size_limited_disks")
     filled = [_fill(filling, left_mib * MIB) for filling in fillings]
 
     def heal() -> None:

@@ -60,5 +60,5 @@ def _leader(world: World) -> str:
         return bool(found)
 
     if not world.until(look, LEADER_WAIT_S):
-        raise FaultError(f"no node led for {LEADER_WAIT_S:.0f} s, so there was no leader to choose")
+        raise FaultError(f"cannot target the leader: there was none for {LEADER_WAIT_S:.0f} s")
     return found[-1]

@@ -100,7 +100,7 @@ def test_a_campaign_is_read_as_it_was_written_with_the_outcomes_of_its_runs(tmp_
     (tmp_path / campaign.FILE).write_text("{}")
     with pytest.raises(NoReport, match="damaged"):
         campaign.read(tmp_path)
-    with pytest.raises(NoReport, match="several runs"):
+    with pytest.raises(NoReport, match="several scenarios"):
         campaign.read(tmp_path / "kept")
 
 
@@ -143,10 +143,7 @@ def test_a_report_is_exported_for_jepsen_and_porcupine(tmp_path: Path) -> None:
         assert shown.output == f"{tmp_path / file}\n"
         assert ":write" in (tmp_path / file).read_text()
     (tmp_path / outcome.HISTORY).write_text("nonsense\n")
-    assert (
-        "no history that can be read"
-        in CliRunner().invoke(cli.main, ["export", str(tmp_path), "--format", "jepsen"]).output
-    )
+    assert "no readable history" in CliRunner().invoke(cli.main, ["export", str(tmp_path), "--format", "jepsen"]).output
 
 
 def test_a_command_is_kept_without_the_place_of_the_older_installation() -> None:
@@ -174,5 +171,5 @@ def test_a_run_of_everything_leaves_out_upgrades_from_nowhere_and_says_so(capsys
     everything = {one.name for one in cli._wanted([], None, everything=True, upgrades=True)}
     without = {one.name for one in cli._wanted([], None, everything=True, upgrades=False)}
     assert everything - without == {"rolling-upgrade"}
-    assert "left out" in capsys.readouterr().out
+    assert "skipped" in capsys.readouterr().out
     assert [one.name for one in cli._wanted(["rolling-upgrade"], None, everything=False, upgrades=False)]

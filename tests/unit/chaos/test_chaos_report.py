@@ -69,7 +69,7 @@ def test_a_verdict_is_read_as_it_was_written(tmp_path: Path) -> None:
     (tmp_path / outcome.FILE).write_text("{}")
     with pytest.raises(NoReport, match="damaged"):
         outcome.read(tmp_path)
-    with pytest.raises(NoReport, match="no report"):
+    with pytest.raises(NoReport, match="not a report folder"):
         outcome.read(tmp_path / "elsewhere")
 
 
