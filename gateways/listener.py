@@ -125,8 +125,8 @@ class Listener:
 
     async def start(self) -> None:
         """Start listening. Raises OSError if the address cannot be bound or a certificate cannot be read."""
-        self._sockets = _bound(self._address)
-        await self._serve_anew(*self._configured())
+        self._sockets = _bind(self._address)
+        await self._start_server(*self._configured())
 
     @property
     def port(self) -> int:
@@ -186,11 +186,11 @@ class Listener:
             if not self._sockets:  # closed meanwhile
                 return
             before = list(self._serving)
-            await self._serve_anew(*configured)
+            await self._start_server(*configured)
             for server in before:
                 server.shutdown()
 
-    async def _serve_anew(self, config: h2corn.Config, tls: _PreparedTls) -> None:
+    async def _start_server(self, config: h2corn.Config, tls: _PreparedTls) -> None:
         """Start a server the way h2corn's supervisor does, because `Server.serve` would write a banner into the log."""
         server = h2corn.Server(self._app, config)
         with contextlib.ExitStack() as undo:
@@ -218,16 +218,16 @@ class Listener:
         if error is None or not self._sockets:
             return
         log.error("client_port_failed", error=type(error).__name__)
-        change = asyncio.get_running_loop().create_task(self._serve_again(), name="client port")
+        change = asyncio.get_running_loop().create_task(self._restart_server(), name="client port")
         self._changes.add(change)
         change.add_done_callback(self._changes.discard)
 
-    async def _serve_again(self) -> None:
+    async def _restart_server(self) -> None:
         async with self._changing:
             while self._accepting is None:
                 await asyncio.sleep(AGAIN_S)
                 with contextlib.suppress(OSError, RuntimeError):
-                    await self._serve_anew(*self._configured())
+                    await self._start_server(*self._configured())
         log.info("client_port_open_again")
 
     def _configured(self, authorities: bytes | None = None) -> _Configured:
@@ -274,17 +274,17 @@ def connections_max() -> int:
     return CONNECTIONS_MAX if files_max == resource.RLIM_INFINITY else min(CONNECTIONS_MAX, files_max // 2)
 
 
-def _bound(address: tuple[str, int]) -> list[socket.socket]:
+def _bind(address: tuple[str, int]) -> list[socket.socket]:
     """Return listening sockets that no other process can share."""
     host, port = address
     found = {(family, where) for family, _, _, _, where in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
     with contextlib.ExitStack() as undo:
-        sockets = [undo.enter_context(_listening(family, where)) for family, where in sorted(found)]
+        sockets = [undo.enter_context(_listen(family, where)) for family, where in sorted(found)]
         undo.pop_all()
     return sockets
 
 
-def _listening(family: int, where: Any) -> socket.socket:
+def _listen(family: int, where: Any) -> socket.socket:
     """Return a listening socket. Connections inherit its TCP keepalive settings, which detect dead peers."""
     bound = socket.socket(family, socket.SOCK_STREAM)
     try:

@@ -51,7 +51,7 @@ RENEWED_MAX = 10_000
 
 _SERVICE = "secretsmanager."
 
-_SERVED: Mapping[str, Callable[[Account], Awaitable[dict[str, Any]]]] = {
+_OPERATIONS: Mapping[str, Callable[[Account], Awaitable[dict[str, Any]]]] = {
     "BatchGetSecretValue": lists.batch_get,
     "CancelRotateSecret": rotation.cancel,
     "CreateSecret": secrets.create,
@@ -77,18 +77,8 @@ _SERVED: Mapping[str, Callable[[Account], Awaitable[dict[str, Any]]]] = {
     "UpdateSecretVersionStage": secrets.move_stage,
     "ValidateResourcePolicy": policies.validate,
 }
-_ENTRIES = {name: Entry(name=f"AWS/{name}") for name in _SERVED}
+_ENTRIES = {name: Entry(name=f"AWS/{name}") for name in _OPERATIONS}
 _UNKNOWN = Entry(name="AWS/unknown")
-
-
-class _Asked(msgspec.Struct, frozen=True):
-    operation: str
-    signature: Signed
-    body: bytes
-    now: datetime
-
-    def __repr__(self) -> str:
-        return f"<Asked {self.operation}>"
 
 
 class AwsGateway:
@@ -131,7 +121,7 @@ class AwsGateway:
         try:
             body = await whole_body(receive, self._interceptor.intake)
             entry = _ENTRIES.get(_operation(scope), _UNKNOWN)
-            answer = await self._interceptor.serve(entry, call_of, scope, self._answer, (scope, body))
+            answer = await self._interceptor.serve(entry, call_of, scope, self._serve_request, (scope, body))
             encoded = dumps(answer.body).encode()
             self._interceptor.outflow.check(len(encoded))
         except HoldfastError as error:
@@ -148,14 +138,14 @@ class AwsGateway:
         start = {"type": "http.response.start", "status": answer.status, "headers": headers}
         await self._interceptor.outflow.send(send, len(encoded), start, {"type": "http.response.body", "body": encoded})
 
-    async def _answer(self, request: tuple[Scope, bytes], call: Call) -> Answer:
+    async def _serve_request(self, request: tuple[Scope, bytes], call: Call) -> Answer:
         scope, body = request
         now = self._now()
         said = _signature_of(scope, body, now)
         token = token_of(said.token, "X-Amz-Security-Token")
         signer = await self._signer(said.key_id, token)
         if signer is None or not said.made_with(signer.secret):
-            await self._refuse(call)
+            await self._record_failure(call)
             signer = await self._signer(said.key_id, token)  # this node has now caught up, so it knows new keys
             if signer is None:
                 raise refused("UnrecognizedClientException", "the access key does not exist or was revoked")
@@ -165,7 +155,7 @@ class AwsGateway:
         if is_large(body):  # a session token is its own signing secret, so the signature does not show that it is valid
             await self._bodies.authenticate(call, Operation.UPDATE, f"{self._places.secrets}/config")
         await self._renew(said.key_id, signer, call)
-        serve = _SERVED.get(_operation(scope))
+        serve = _OPERATIONS.get(_operation(scope))
         if serve is None:
             raise refused(
                 "UnknownOperationException", "the operation is not supported: see docs/reference/aws-secrets-manager.md"
@@ -186,7 +176,7 @@ class AwsGateway:
         with contextlib.suppress(FailedPrecondition, PermissionDenied, Unavailable, Overloaded, OutcomeUnknown):
             await self._handle(request_of(own, Operation.UPDATE, "auth/token/renew-self"))
 
-    async def _refuse(self, call: Call) -> None:
+    async def _record_failure(self, call: Call) -> None:
         """Send core a request without a token, so that the failed attempt is rate-limited and audited."""
         account = Account(self._handle, call, self._places, b"", self._now())
         try:

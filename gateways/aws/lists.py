@@ -22,7 +22,7 @@ SORTED_MAX = 1000
 
 BATCH_MAX = 20
 
-_ASKED_FOR = 100
+_FETCH_SIZE = 100
 _PAGES_MAX = 10
 
 
@@ -59,9 +59,9 @@ async def list_secrets(account: Account) -> dict[str, Any]:
     asked = account.members(_List)
     after, limit = page_after(asked.next_token), asked.max_results
     deleted = None if asked.include_planned_deletion else False
-    known = None if after.startswith(_AS_STORED) else await _gathered(account, asked.filters, deleted=deleted)
+    known = None if after.startswith(_AS_STORED) else await _fetch_all(account, asked.filters, deleted=deleted)
     if known is not None:
-        page, more = _in_order(known, asked.sort_by, after, limit, newest_first=asked.sort_order == "desc")
+        page, more = _sorted_page(known, asked.sort_by, after, limit, newest_first=asked.sort_order == "desc")
     elif after and not after.startswith(_AS_STORED):
         raise refused(
             "InvalidNextTokenException",
@@ -103,15 +103,15 @@ _AS_STORED = "+/"
 """The prefix of a page token that continues in storage order."""
 
 
-async def _gathered(account: Account, filters: Filters, *, deleted: bool | None) -> list[dict[str, Any]] | None:
+async def _fetch_all(account: Account, filters: Filters, *, deleted: bool | None) -> list[dict[str, Any]] | None:
     """Return all matching secrets; None if there are too many to sort."""
     found: list[dict[str, Any]] = []
     after = ""
-    for _ in range(SORTED_MAX // _ASKED_FOR):
-        page, after = await _asked_for(account, after, _ASKED_FOR, deleted=deleted)
+    for _ in range(SORTED_MAX // _FETCH_SIZE):
+        page, after = await _fetch_page(account, after, _FETCH_SIZE, deleted=deleted)
         found += page
         if not after:
-            return [one for one in found if _fits(one, account, filters)]
+            return [one for one in found if _matches_all(one, account, filters)]
     return None
 
 
@@ -121,14 +121,14 @@ async def _page(
     """Return a page in storage order and the next page's cursor. As in AWS, a page may be empty."""
     found: list[dict[str, Any]] = []
     for _ in range(_PAGES_MAX):
-        page, after = await _asked_for(account, after, limit, deleted=deleted)
-        found = [one for one in page if _fits(one, account, filters)]
+        page, after = await _fetch_page(account, after, limit, deleted=deleted)
+        found = [one for one in page if _matches_all(one, account, filters)]
         if found or not after:
             break
     return found, after
 
 
-async def _asked_for(
+async def _fetch_page(
     account: Account, after: str, limit: int, *, deleted: bool | None
 ) -> tuple[list[dict[str, Any]], str]:
     given = {"details": True, "recursive": True, "filtered": True}
@@ -138,7 +138,7 @@ async def _asked_for(
     return found["secrets"], found["next"]
 
 
-def _in_order(
+def _sorted_page(
     secrets: list[dict[str, Any]], by: str, after: str, limit: int, *, newest_first: bool
 ) -> tuple[list[dict[str, Any]], str]:
     def place(one: dict[str, Any]) -> tuple[str, str]:
@@ -154,8 +154,8 @@ def _in_order(
     return page, f"{place(page[-1])[0]}/{page[-1]['name']}" if len(secrets) > limit else ""
 
 
-def _fits(secret: dict[str, Any], account: Account, filters: Filters) -> bool:
-    return all(_is_like(one, _attributes(secret, account, one.key)) for one in filters)
+def _matches_all(secret: dict[str, Any], account: Account, filters: Filters) -> bool:
+    return all(_matches(one, _attributes(secret, account, one.key)) for one in filters)
 
 
 def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]:
@@ -170,7 +170,7 @@ def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]
     return known[key] if key != "all" else [text for texts in known.values() for text in texts]
 
 
-def _is_like(wanted: Filter, texts: list[str]) -> bool:
+def _matches(wanted: Filter, texts: list[str]) -> bool:
     """Return whether one of the filter's values matches, and none of its negated values ("!...") does."""
     refused_values = [value[1:] for value in wanted.values if value.startswith("!")]
     values = [value for value in wanted.values if not value.startswith("!")]

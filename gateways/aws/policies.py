@@ -35,7 +35,7 @@ class _Validate(Form, frozen=True, kw_only=True):
 async def put(account: Account) -> dict[str, Any]:
     """PutResourcePolicy."""
     asked = account.members(_Put)
-    path, shown = await _place(account, asked)
+    path, shown = await _resolve(account, asked)
     given = {"policy": asked.resource_policy, "block_public": asked.block_public_policy}
     await account.ask(Operation.UPDATE, f"resource-policy/{path}", given)
     return shown
@@ -43,21 +43,21 @@ async def put(account: Account) -> dict[str, Any]:
 
 async def get(account: Account) -> dict[str, Any]:
     """GetResourcePolicy."""
-    path, shown = await _place(account, account.members(_Named))
+    path, shown = await _resolve(account, account.members(_Named))
     found = await account.ask(Operation.READ, f"resource-policy/{path}")
     return shown | without_none(ResourcePolicy=found["policy"])
 
 
 async def delete(account: Account) -> dict[str, Any]:
     """DeleteResourcePolicy."""
-    path, shown = await _place(account, account.members(_Named))
+    path, shown = await _resolve(account, account.members(_Named))
     await account.ask(Operation.DELETE, f"resource-policy/{path}")
     return shown
 
 
 async def list_names(account: Account) -> dict[str, Any]:
     """ListResourcePolicies."""
-    path, _ = await _place(account, account.members(_Named))
+    path, _ = await _resolve(account, account.members(_Named))
     found = await account.ask(Operation.READ, f"resource-policy/{path}")
     return {"ResourcePolicies": [{"PolicyName": DEFAULT}] if found["policy"] else []}
 
@@ -70,7 +70,7 @@ async def validate(account: Account) -> dict[str, Any]:
     return {"PolicyValidationPassed": not errors, "ValidationErrors": errors}
 
 
-async def _place(account: Account, asked: _Named) -> tuple[str, dict[str, Any]]:
+async def _resolve(account: Account, asked: _Named) -> tuple[str, dict[str, Any]]:
     if asked.policy_name != DEFAULT:
         raise refused(INVALID_PARAMETER, "a secret has only one resource policy, whose PolicyName is default")
     path, found = await account.found(asked.secret_id, account.described)

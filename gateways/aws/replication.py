@@ -60,7 +60,7 @@ async def stop(account: Account) -> dict[str, Any]:
     """
     path, found = await account.found(account.members(ById).secret_id, account.described)
     here = account.places.region
-    if any(one.get("mode") == "secondary" for one in await _standings(account)):
+    if any(one.get("mode") == "secondary" for one in await _replication_status(account)):
         raise refused(INVALID_REQUEST, "the cluster of this region is a secondary: promote the cluster first")
     if here not in found["replicas"]:
         raise refused(
@@ -91,12 +91,12 @@ async def statuses(account: Account, secret: dict[str, Any]) -> list[dict[str, A
     regions = [one for one in secret["replicas"] if one != account.places.region]  # this region may have been a replica
     if not regions:
         return []
-    known = {one["node_id"]: one for kind in await _standings(account) for one in kind.get("secondaries", ())}
+    known = {one["node_id"]: one for kind in await _replication_status(account) for one in kind.get("secondaries", ())}
     sent_to = (await account.ask_cluster(f"{RECIPIENTS_PATH}/{account.mount}"))["keys"] if known else ()
     return [{"Region": one, **_status(secret, known.get(one), left_out=one not in sent_to)} for one in regions]
 
 
-async def _standings(account: Account) -> list[dict[str, Any]]:
+async def _replication_status(account: Account) -> list[dict[str, Any]]:
     """Return this cluster's DR and performance replication status."""
     status = await account.ask_cluster(STATUS_PATH)
     return [status["dr"], status["performance"]]

@@ -101,18 +101,18 @@ async def create(account: Account) -> dict[str, Any]:
     }
     try:
         if asked.given:
-            answer = await _write(account, path, asked, settings=settings, tags=tags, options={"exists": False})
-            del answer["VersionStages"]
+            response = await _write(account, path, asked, settings=settings, tags=tags, options={"exists": False})
+            del response["VersionStages"]
         else:
             given = {**settings, "tags": tags or None, "exists": False, "details": True}
-            answer = account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", given))
+            response = account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", given))
     except FailedPrecondition as error:
         if error.details.get("kind") != DELETED:
             raise
         raise refused(INVALID_REQUEST, SCHEDULED) from None
     if regions:
-        answer["ReplicationStatus"] = await statuses(account, await account.described(path))
-    return answer
+        response["ReplicationStatus"] = await statuses(account, await account.described(path))
+    return response
 
 
 async def get_value(account: Account) -> dict[str, Any]:
@@ -155,9 +155,9 @@ async def update(account: Account) -> dict[str, Any]:
     if asked.kms_key_id is not None:
         settings["key"] = account.places.key_of(asked.kms_key_id)
     if asked.given:
-        answer = await _write(account, path, asked, settings=settings, options={"exists": True})
-        del answer["VersionStages"]
-        return answer
+        response = await _write(account, path, asked, settings=settings, options={"exists": True})
+        del response["VersionStages"]
+        return response
     given = {**settings, "exists": True, "details": True}
     return account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", given))
 

@@ -37,14 +37,14 @@ class ChangedCertificate(msgspec.Struct, frozen=True, kw_only=True):
         return {"enabled": self.attributes.enabled if self.attributes else None, "tags": self.tags}
 
 
-class BroughtCertificate(ChangedCertificate, frozen=True, kw_only=True):
+class ImportedCertificate(ChangedCertificate, frozen=True, kw_only=True):
     """The body of an import."""
 
     value: str
     pwd: str | None = None
 
     def __repr__(self) -> str:
-        return "<BroughtCertificate>"
+        return "<ImportedCertificate>"
 
 
 class MergedCertificate(ChangedCertificate, frozen=True, kw_only=True):
@@ -78,7 +78,7 @@ async def serve(vault: Vault) -> Answer:
             return await issuers.serve_issuers(vault)
         case "POST", ["restore"]:
             backup = to_base64(vault.asked.members(Backup).value, "value")
-            return _one(vault, await vault.ask(Operation.UPDATE, f"{mount}/restore", {"backup": backup}))
+            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/restore", {"backup": backup}))
         case "POST", [name, "create"]:
             new = vault.asked.members(ChangedCertificate)
             await _check_free(vault, name)
@@ -89,7 +89,7 @@ async def serve(vault: Vault) -> Answer:
         case "POST", [name, "import"]:
             return await _import(vault, name)
         case "DELETE", [name]:
-            return _one(vault, await vault.ask(Operation.DELETE, f"{mount}/certificates/{name}"))
+            return _bundle(vault, await vault.ask(Operation.DELETE, f"{mount}/certificates/{name}"))
         case "POST", [name, "backup"]:
             found = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
             return Answer(200, {"value": from_base64(found["backup"])})
@@ -101,11 +101,11 @@ async def serve(vault: Vault) -> Answer:
             return await _versions(vault, name)
         case "GET", [name] | [name, _]:
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
-            return _one(vault, await vault.ask(Operation.READ, path))
+            return _bundle(vault, await vault.ask(Operation.READ, path))
         case "PATCH", [name] | [name, _]:
             said = vault.asked.members(ChangedCertificate).said()
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
-            return _one(vault, await vault.ask(Operation.UPDATE, path, said))
+            return _bundle(vault, await vault.ask(Operation.UPDATE, path, said))
         case _:
             raise nowhere()
 
@@ -118,12 +118,12 @@ async def serve_deleted(vault: Vault) -> Answer:
         case "GET", []:
             return await _list(vault, deleted=True)
         case "GET", [name]:
-            return _one(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
+            return _bundle(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
         case "DELETE", [name]:
             await vault.ask(Operation.DELETE, f"{mount}/deleted/{name}")
             return Answer(204)
         case "POST", [name, "recover"]:
-            return _one(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
+            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
         case _:
             raise nowhere()
 
@@ -150,16 +150,16 @@ async def _check_free(vault: Vault, name: str) -> None:
     """Raise AlreadyExists if a new certificate would take the name of an unrelated key or secret."""
     places = vault.places
     for kind, path in (("key", f"{places.keys}/versions/{name}/{LATEST}"), ("secret", f"{places.secrets}/data/{name}")):
-        if not await _is_there(vault, path):
+        if not await _exists(vault, path):
             continue
-        if await _is_there(vault, f"{places.certificates}/managed/certificates/{name}/{LATEST}"):
+        if await _exists(vault, f"{places.certificates}/managed/certificates/{name}/{LATEST}"):
             return
         raise AlreadyExists(
             f"a {kind} with this name exists, and a certificate needs the name for its own {kind}: use another name"
         )
 
 
-async def _is_there(vault: Vault, path: str) -> bool:
+async def _exists(vault: Vault, path: str) -> bool:
     """Return whether a path exists and the token can read it."""
     try:
         await vault.ask(Operation.READ, path)
@@ -169,10 +169,12 @@ async def _is_there(vault: Vault, path: str) -> bool:
 
 
 async def _import(vault: Vault, name: str) -> Answer:
-    new = vault.asked.members(BroughtCertificate)
+    new = vault.asked.members(ImportedCertificate)
     await _check_free(vault, name)
     given = {**policies.to_engine(new.policy), **new.said(), "bundle": new.value, "password": new.pwd}
-    return _one(vault, await vault.ask(Operation.UPDATE, f"{vault.places.certificates}/managed/import/{name}", given))
+    return _bundle(
+        vault, await vault.ask(Operation.UPDATE, f"{vault.places.certificates}/managed/import/{name}", given)
+    )
 
 
 async def _policy(vault: Vault, name: str) -> Answer:
@@ -193,7 +195,7 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> Answer:
         given = vault.asked.members(MergedCertificate)
         pem = "\n".join(f"-----BEGIN CERTIFICATE-----\n{one}\n-----END CERTIFICATE-----" for one in given.x5c)
         data = {"certificates": pem, **given.said()}
-        return _one(vault, await vault.ask(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
+        return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
     operations = {"GET": Operation.READ, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
     if method not in operations:
         raise nowhere()
@@ -234,7 +236,7 @@ def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 
     )
 
 
-def _one(vault: Vault, found: dict[str, Any]) -> Answer:
+def _bundle(vault: Vault, found: dict[str, Any]) -> Answer:
     """Return a certificate bundle."""
     name, version = found["name"], found["id"]
     return Answer(

@@ -118,16 +118,16 @@ async def serve(vault: Vault) -> Answer:
             return await _list(vault, "versions")
         case "POST", ["restore"]:
             backup = to_base64(vault.asked.members(Backup).value, "value")
-            return _one(vault, await vault.ask(Operation.UPDATE, f"{mount}/sealed-restore", {"backup": backup}))
+            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/sealed-restore", {"backup": backup}))
         case "POST", [name, "create"]:
             return await _create(vault, name)
         case "PUT", [name]:
             return await _import(vault, name)
         case "DELETE", [name]:
-            return _one(vault, await vault.ask(Operation.DELETE, f"{mount}/versions/{name}"))
+            return _bundle(vault, await vault.ask(Operation.DELETE, f"{mount}/versions/{name}"))
         case "POST", [name, "rotate"]:
             kind = (await vault.ask(Operation.READ, f"{mount}/versions/{name}/{LATEST}"))["type"]
-            return _one(vault, await vault.ask(Operation.UPDATE, f"{mount}/versions/{name}", {"type": kind}))
+            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/versions/{name}", {"type": kind}))
         case "POST", [name, "backup"]:
             found = await vault.ask(Operation.READ, f"{mount}/sealed-backup/{name}")
             return Answer(200, {"value": from_base64(found["backup"])})
@@ -137,7 +137,7 @@ async def serve(vault: Vault) -> Answer:
             return await _versions(vault, name)
         case "GET", [name] | [name, _]:
             version = (rest[1] if len(rest) > 1 else "") or LATEST
-            return _one(vault, await ask_for_key(vault, Operation.READ, f"versions/{name}/{version}"))
+            return _bundle(vault, await ask_for_key(vault, Operation.READ, f"versions/{name}/{version}"))
         case "PATCH", [name] | [name, _]:
             return await _update(vault, name, (rest[1] if len(rest) > 1 else "") or LATEST)
         case "POST", [name, version, use] if use in _USES:
@@ -156,12 +156,12 @@ async def serve_deleted(vault: Vault) -> Answer:
         case "GET", []:
             return await _list(vault, "deleted")
         case "GET", [name]:
-            return _one(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
+            return _bundle(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
         case "DELETE", [name]:
             await vault.ask(Operation.DELETE, f"{mount}/deleted/{name}")
             return Answer(204)
         case "POST", [name, "recover"]:
-            return _one(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
+            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
         case _:
             raise nowhere()
 
@@ -182,7 +182,7 @@ async def _create(vault: Vault, name: str) -> Answer:
     given = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
     kind = jwk.type_of(new.kty, new.key_size, new.crv or "")
     path = f"{vault.places.keys}/versions/{name}"
-    return _one(
+    return _bundle(
         vault, await vault.ask(Operation.UPDATE, path, {"type": kind, "hsm": new.kty.endswith(jwk.HSM), **given})
     )
 
@@ -193,13 +193,13 @@ async def _import(vault: Vault, name: str) -> Answer:
     kind, key = jwk.private(new.key)
     in_hsm = new.key.kty.endswith(jwk.HSM) or new.hsm
     given |= {"type": kind, "private_key": base64.b64encode(key).decode(), "hsm": in_hsm}
-    return _one(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}", given))
+    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}", given))
 
 
 async def _update(vault: Vault, name: str, version: str) -> Answer:
     new = vault.asked.members(ChangedKey)
     given = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
-    return _one(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", given))
+    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", given))
 
 
 async def _use(vault: Vault, name: str, version: str, use: str) -> Answer:
@@ -221,7 +221,7 @@ async def _use(vault: Vault, name: str, version: str, use: str) -> Answer:
 async def _rotation(vault: Vault, name: str) -> Answer:
     path = f"{vault.places.keys}/keys/{name}"
     if vault.asked.method == "PUT":
-        await vault.ask(Operation.UPDATE, f"{path}/config", _rotated(vault.asked.members(Rotation)))
+        await vault.ask(Operation.UPDATE, f"{path}/config", _rotation_config(vault.asked.members(Rotation)))
     key = await vault.ask(Operation.READ, path)
     after, ttl = key["auto_rotate_period"], key.get("version_ttl", 0)
     actions = [{"trigger": {"timeAfterCreate": period_of(after)}, "action": {"type": "Rotate"}}] if after else []
@@ -230,7 +230,7 @@ async def _rotation(vault: Vault, name: str) -> Answer:
     return Answer(200, {"id": url, "lifetimeActions": actions, "attributes": attributes})
 
 
-def _rotated(policy: Rotation) -> dict[str, Any]:
+def _rotation_config(policy: Rotation) -> dict[str, Any]:
     """Convert a rotation policy to a transit key's configuration."""
     ttl = days_of((policy.attributes or Expiry()).expiry_time or "", "expiryTime")
     after = 0
@@ -289,18 +289,18 @@ async def _versions(vault: Vault, name: str) -> Answer:
     return vault.page(items, "" if is_last(len(items), limit) else found["keys"][-1])
 
 
-def _one(vault: Vault, version: dict[str, Any]) -> Answer:
+def _bundle(vault: Vault, version: dict[str, Any]) -> Answer:
     """Return a key bundle."""
     kid = vault.url("keys", version["name"], version["id"])
-    return Answer(200, {"key": {"kid": kid, **jwk.public(version)}, **_about(vault, version)})
+    return Answer(200, {"key": {"kid": kid, **jwk.public(version)}, **_describe(vault, version)})
 
 
 def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, Any]:
     named = (found["name"], found["id"]) if version else (found["name"],)
-    return {"kid": vault.url("keys", *named), **_about(vault, found)}
+    return {"kid": vault.url("keys", *named), **_describe(vault, found)}
 
 
-def _about(vault: Vault, version: dict[str, Any]) -> dict[str, Any]:
+def _describe(vault: Vault, version: dict[str, Any]) -> dict[str, Any]:
     protected = version["purge_protection"]
     attributes = {
         "enabled": version["enabled"],

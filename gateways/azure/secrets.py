@@ -86,7 +86,7 @@ async def _serve(vault: Vault) -> Answer:
         case "DELETE", [name]:
             found = await vault.ask(Operation.DELETE, f"{mount}/metadata/{name}", {"recoverable": True})
             if not found:
-                raise _not_there()
+                raise _not_found()
             return Answer(200, _deleted(vault, name, found))
         case "POST", [name, "backup"]:
             found = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
@@ -113,7 +113,7 @@ async def serve_deleted(vault: Vault) -> Answer:
         case "GET", [name]:
             found = await vault.ask(Operation.READ, f"{mount}/metadata/{name}", {"details": True})
             if not found["deleted_time"]:
-                raise _not_there()
+                raise _not_found()
             return Answer(200, _deleted(vault, name, found))
         case "DELETE", [name]:
             await vault.ask(Operation.UPDATE, f"{mount}/purge/{name}", {"deleted": True})
@@ -149,13 +149,13 @@ async def _versions(vault: Vault, name: str) -> Answer:
         except (NotFound, PermissionDenied):
             raise error from None
     if found["deleted_time"]:
-        raise _not_there()
+        raise _not_found()
     after, limit = vault.after() or "0", vault.asked.page_size()
     if not after.isdecimal():
         raise InvalidArgument(
             "$skiptoken is invalid: send the one from the previous page, unchanged", field="$skiptoken"
         )
-    page = [one for one in found["versions"] if one["version"] > int(after[:9]) and _is_there(one)][:limit]
+    page = [one for one in found["versions"] if one["version"] > int(after[:9]) and _is_readable(one)][:limit]
     return vault.page(
         (_bundle(vault, name, one) for one in page), "" if is_last(len(page), limit) else str(page[-1]["version"])
     )
@@ -199,7 +199,7 @@ def _current(secret: dict[str, Any]) -> dict[str, Any]:
     versions = [secret["current"]] if "current" in secret else secret["versions"]
     found: dict[str, Any] | None = next((one for one in versions if one["version"] == secret["current_version"]), None)
     if found is None:
-        raise _not_there()
+        raise _not_found()
     return found
 
 
@@ -222,9 +222,9 @@ def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
     return found | ({"contentType": version["content_type"]} if version["content_type"] else {})
 
 
-def _is_there(version: dict[str, Any]) -> bool:
+def _is_readable(version: dict[str, Any]) -> bool:
     return not version["destroyed"] and not version["deletion_time"]
 
 
-def _not_there() -> NotFound:
+def _not_found() -> NotFound:
     return NotFound("the secret does not exist or is deleted")

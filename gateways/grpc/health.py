@@ -41,14 +41,14 @@ class GrpcHealth:
         self._state = state
         self._watches_max = watches_max
         self._watches = 0
-        self._shown: int = _Status.NOT_SERVING
-        self._news = asyncio.Event()
-        self._look = asyncio.Event()
+        self._status: int = _Status.NOT_SERVING
+        self._changed = asyncio.Event()
+        self._refresh_requested = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Publish the current state and start following it."""
-        self._show(serving=self._serves())
+        self._publish(serving=self._serves())
         self._task = asyncio.create_task(self._follow(), name="health")
 
     async def stop(self) -> None:
@@ -57,41 +57,41 @@ class GrpcHealth:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
             self._task = None
-        self._show(serving=False)
+        self._publish(serving=False)
 
     def refresh(self) -> None:
         """Trigger a check of the state. Does not block."""
-        self._look.set()
+        self._refresh_requested.set()
 
     async def _follow(self) -> None:
         while True:
             try:
                 async with asyncio.timeout(until_beat_s(REFRESH_INTERVAL_S)):
-                    await self._look.wait()
+                    await self._refresh_requested.wait()
             except TimeoutError:
                 pass
-            self._look.clear()
-            self._show(serving=self._serves())
+            self._refresh_requested.clear()
+            self._publish(serving=self._serves())
 
     def _serves(self) -> bool:
         return self._state() in ("active", "standby")
 
-    def _show(self, *, serving: bool) -> None:
+    def _publish(self, *, serving: bool) -> None:
         shown = _Status.SERVING if serving else _Status.NOT_SERVING
-        if shown != self._shown:
-            self._shown = shown
-            self._news.set()
-            self._news = asyncio.Event()
+        if shown != self._status:
+            self._status = shown
+            self._changed.set()
+            self._changed = asyncio.Event()
 
     @probe
     async def Check(self, message: pb.HealthCheckRequest, call: Call) -> pb.HealthCheckResponse:
         if message.service not in self._services:
             raise NotFound("this node does not implement the service")
-        return _Status(status=self._shown)
+        return _Status(status=self._status)
 
     @probe
     async def List(self, message: Message, call: Call) -> Message:
-        return _Listed(statuses={name: _Status(status=self._shown) for name in self._services})
+        return _Listed(statuses={name: _Status(status=self._status) for name in self._services})
 
     @streaming_rpc(lasts_s=math.inf, counted=False)
     async def Watch(self, message: pb.HealthCheckRequest, call: Call) -> AsyncIterator[pb.HealthCheckResponse]:
@@ -101,8 +101,8 @@ class GrpcHealth:
         self._watches += 1
         try:
             while True:
-                news = self._news
-                yield _Status(status=self._shown if known else _Status.SERVICE_UNKNOWN)
-                await news.wait()
+                changed = self._changed
+                yield _Status(status=self._status if known else _Status.SERVICE_UNKNOWN)
+                await changed.wait()
         finally:
             self._watches -= 1

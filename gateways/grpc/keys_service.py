@@ -41,14 +41,14 @@ class KeysService:
 
     @rpc
     async def RekeyUpdate(self, message: pb.RekeyUpdateRequest, call: Call) -> pb.RekeyUpdateResponse:
-        step = await self._give(call, "sys/rekey/update", message)
+        step = await self._submit_share(call, "sys/rekey/update", message)
         if "keys" in step:
             return pb.RekeyUpdateResponse(new_shares=_new_shares(step))
         return pb.RekeyUpdateResponse(state=_rekey(step))
 
     @rpc
     async def RekeyVerify(self, message: pb.RekeyVerifyRequest, call: Call) -> pb.RekeyVerifyResponse:
-        status = await self._give(call, _VERIFY, message)
+        status = await self._submit_share(call, _VERIFY, message)
         return pb.RekeyVerifyResponse(state=_rekey(status["rekey"]), complete=status["complete"])
 
     @rpc
@@ -78,7 +78,7 @@ class KeysService:
     async def GenerateRootUpdate(
         self, message: pb.GenerateRootUpdateRequest, call: Call
     ) -> pb.GenerateRootUpdateResponse:
-        status = await self._give(call, "sys/generate-root/update", message)
+        status = await self._submit_share(call, "sys/generate-root/update", message)
         return pb.GenerateRootUpdateResponse(
             state=_root(status), complete=status["complete"], encoded_token=status["encoded_token"]
         )
@@ -106,7 +106,7 @@ class KeysService:
         )
         return filled(pb.ConfigureRotationResponse, {"state": state})
 
-    async def _give(
+    async def _submit_share(
         self,
         call: Call,
         path: str,

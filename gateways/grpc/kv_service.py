@@ -75,7 +75,7 @@ class KvService:
                 raise InvalidArgument("cas is not a valid version number", field="cas")
             data["options"] = {"cas": message.cas}
         try:
-            return _members(await self._ask(call, operation, path, data))
+            return _require_data(await self._ask(call, operation, path, data))
         except InvalidArgument as error:
             if error.field == "options.cas":  # the message calls this field `cas`
                 error.field = "cas"
@@ -83,11 +83,11 @@ class KvService:
 
     @rpc
     async def Get(self, message: pb.GetRequest, call: Call) -> pb.GetResponse:
-        like = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
-        response = await self._handle(_read_of(message, like))
+        template = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
+        response = await self._handle(_read_of(message, template))
         if is_expensive(response):
-            return await json_worker.run(kv_messages.secret, _members(response))
-        return kv_messages.secret(_members(response), response.derived)
+            return await json_worker.run(kv_messages.secret, _require_data(response))
+        return kv_messages.secret(_require_data(response), response.derived)
 
     @rpc
     async def BatchGet(self, message: pb.BatchGetRequest, call: Call) -> Encoded:
@@ -95,12 +95,12 @@ class KvService:
             raise InvalidArgument(
                 f"requests has {len(message.requests)} items; at most {BATCH_GET_MAX} are allowed", field="requests"
             )
-        like = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
-        asked = [_asked(item, like) for item in message.requests]
-        answers = iter(await self._read_all([one for one in asked if isinstance(one, Request)]))
+        template = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
+        asked = [_read_or_error(item, template) for item in message.requests]
+        responses = iter(await self._read_all([one for one in asked if isinstance(one, Request)]))
         results: list[bytes] = []
         for one in asked:
-            answer = next(answers) if isinstance(one, Request) else one
+            answer = next(responses) if isinstance(one, Request) else one
             if isinstance(answer, Response) and is_expensive(answer):
                 results += await json_worker.run(_result, answer)
             else:
@@ -118,7 +118,7 @@ class KvService:
         after = decode_page_token(message.page_token)
         if after:
             data["after"] = after
-        answer = _members(await self._ask(call, Operation.LIST, path, data))
+        answer = _require_data(await self._ask(call, Operation.LIST, path, data))
         keys: list[str] = answer["keys"]
         return pb.ListResponse(keys=keys, next_page_token=encode_page_token(keys[-1]) if answer.get("more") else "")
 
@@ -147,7 +147,7 @@ class KvService:
     @rpc
     async def ReadMetadata(self, message: pb.ReadMetadataRequest, call: Call) -> pb.ReadMetadataResponse:
         path = _path(message.mount, "metadata", message.path)
-        return kv_messages.metadata(_members(await self._ask(call, Operation.READ, path)))
+        return kv_messages.metadata(_require_data(await self._ask(call, Operation.READ, path)))
 
     @rpc
     async def WriteMetadata(self, message: pb.WriteMetadataRequest, call: Call) -> pb.WriteMetadataResponse:
@@ -181,22 +181,22 @@ def _path(mount: str, kind: str, path: str) -> str:
     return f"{check_mount(mount)}/{kind}/{check_path(path)}"
 
 
-def _members(response: Response) -> dict[str, Any]:
+def _require_data(response: Response) -> dict[str, Any]:
     if response.data is None:
         raise NotFound("nothing is stored at this path")
     return response.data
 
 
-def _read_of(message: pb.GetRequest, like: Request) -> Request:
+def _read_of(message: pb.GetRequest, template: Request) -> Request:
     path = _path(message.mount, "data", message.path)
     if not message.version:
-        return msgspec.structs.replace(like, path=path)
-    return msgspec.structs.replace(like, path=path, data={"version": check_versions([message.version])[0]})
+        return msgspec.structs.replace(template, path=path)
+    return msgspec.structs.replace(template, path=path, data={"version": check_versions([message.version])[0]})
 
 
-def _asked(message: pb.GetRequest, like: Request) -> Request | HoldfastError:
+def _read_or_error(message: pb.GetRequest, template: Request) -> Request | HoldfastError:
     try:
-        return _read_of(message, like)
+        return _read_of(message, template)
     except InvalidArgument as error:
         return error
 
@@ -204,7 +204,7 @@ def _asked(message: pb.GetRequest, like: Request) -> Request | HoldfastError:
 def _result(answer: Response | HoldfastError) -> Sequence[bytes]:
     try:
         if isinstance(answer, Response):
-            return kv_messages.secret_in_batch(_members(answer), answer.derived)
+            return kv_messages.secret_in_batch(_require_data(answer), answer.derived)
     except HoldfastError as error:
         answer = error
     return (kv_messages.failure_in_batch(answer),)

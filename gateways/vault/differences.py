@@ -50,18 +50,18 @@ def with_token(path: str, response: Response, asked: Mapping[str, Any], own: str
     return response
 
 
-_INSTEAD = {"read": "get", "list": "list", "delete": "delete", "patch": "patch"}
+_KV_COMMANDS = {"read": "get", "list": "list", "delete": "delete", "patch": "patch"}
 
 
 def versioned_path_hint(operation: str) -> str:
     """Return Vault's warning for a KV version 2 path that lacks a prefix such as `data/`."""
     return (
         "Invalid path for a versioned K/V secrets engine. See the API docs for the appropriate API endpoints to use. If"
-        f" using the Vault CLI, use 'vault kv {_INSTEAD.get(operation, 'put')}' for this operation."
+        f" using the Vault CLI, use 'vault kv {_KV_COMMANDS.get(operation, 'put')}' for this operation."
     )
 
 
-_ABSENT: Mapping[str, str] = {
+_UNSUPPORTED: Mapping[str, str] = {
     "sys/config/auditing": "Holdfast's audit log does not record headers",
     "sys/config/control-group": "set how long a request waits for approval in its policy, as the ttl of control_group",
     "sys/config/cors": "Holdfast does not support CORS: put a proxy that does in front of it",
@@ -99,7 +99,7 @@ _ABSENT: Mapping[str, str] = {
 def why_absent(path: str) -> str:
     """Return why a path of Vault is unsupported; empty if the path is not a known one."""
     while path:
-        if path in _ABSENT:
-            return f"this path is not supported: {_ABSENT[path]}"
+        if path in _UNSUPPORTED:
+            return f"this path is not supported: {_UNSUPPORTED[path]}"
         path = path.rpartition("/")[0]
     return ""

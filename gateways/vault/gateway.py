@@ -58,7 +58,7 @@ _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader"
 """The paths that must reach an overloaded node: its status, and what an operator needs to initialize or unseal it."""
 
 
-_STRANGERS_BYTES_MAX = 8 * 1024
+_PROBE_BYTES_MAX = 8 * 1024
 """The largest body for those paths, which need no token and bypass the request limit. A key share is far smaller."""
 
 
@@ -86,20 +86,20 @@ class VaultGateway:
         """Serve one request."""
         headers = headers_of(scope["headers"])
         try:
-            answer = await self._serve(scope, headers, receive, send)
-            if answer is not None:
-                self._interceptor.outflow.check(len(answer.body))
+            reply = await self._serve(scope, headers, receive, send)
+            if reply is not None:
+                self._interceptor.outflow.check(len(reply.body))
         except CutOff:
             raise  # the server aborts the stream, which signals the failure to the client
         except HoldfastError as error:
-            answer = refusal(error, _path_for_refusals(scope), scope["method"])
-        if answer is None:
+            reply = refusal(error, _path_for_errors(scope), scope["method"])
+        if reply is None:
             return
-        fields = [_NO_STORE, *answer.headers]
-        if answer.status != 204:
-            fields += [(b"content-type", answer.content_type), (b"content-length", b"%d" % len(answer.body))]
-        body = b"" if scope["method"] == "HEAD" else answer.body
-        start = {"type": "http.response.start", "status": answer.status, "headers": fields}
+        fields = [_NO_STORE, *reply.headers]
+        if reply.status != 204:
+            fields += [(b"content-type", reply.content_type), (b"content-length", b"%d" % len(reply.body))]
+        body = b"" if scope["method"] == "HEAD" else reply.body
+        start = {"type": "http.response.start", "status": reply.status, "headers": fields}
         await self._interceptor.outflow.send(send, len(body), start, {"type": "http.response.body", "body": body})
 
     async def _serve(self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send) -> Answer | None:
@@ -110,88 +110,88 @@ class VaultGateway:
             return await self._interceptor.serve(SNAPSHOT_ENTRY, _call_of, source, stream, send)
         body = await self._body(receive, path)
         deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)
-        asked = _parse(scope, headers, path, b"" if deferred else body)
-        if _stays(headers) and (leader := self._leader_address()):
+        parsed = _parse(scope, headers, path, b"" if deferred else body)
+        if _wants_redirect(headers) and (leader := self._leader_address()):
             return Answer(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
-            answer = partial(self._answer_large, body, partial(_parse, scope, headers, path))
-            return await self._interceptor.serve(_entry(asked), _call_of, source, answer, asked)
-        return await self._interceptor.serve(_entry(asked), _call_of, source, self._answer, asked)
+            reply = partial(self._serve_large, body, partial(_parse, scope, headers, path))
+            return await self._interceptor.serve(_entry(parsed), _call_of, source, reply, parsed)
+        return await self._interceptor.serve(_entry(parsed), _call_of, source, self._serve_request, parsed)
 
     async def _body(self, receive: Receive, path: str) -> bytes:
         return await whole_body(
-            receive, self._interceptor.intake, _STRANGERS_BYTES_MAX if path in _UNCOUNTED else RECEIVED_BYTES_MAX
+            receive, self._interceptor.intake, _PROBE_BYTES_MAX if path in _UNCOUNTED else RECEIVED_BYTES_MAX
         )
 
-    async def _answer_large(
+    async def _serve_large(
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call
     ) -> Answer:
         """Serve a request with a large body. head: the request without its body."""
-        return await self._answer(*await self._bodies.parse(call, head.operation, head.path, body, parse))
+        return await self._serve_request(*await self._bodies.parse(call, head.operation, head.path, body, parse))
 
-    async def _answer(self, asked: VaultRequest, call: Call) -> Answer:
-        if asked.help:
-            found = await self._handle(request_of(call, Operation.READ, HELP_PATH + asked.path, {}))
+    async def _serve_request(self, parsed: VaultRequest, call: Call) -> Answer:
+        if parsed.help:
+            found = await self._handle(request_of(call, Operation.READ, HELP_PATH + parsed.path, {}))
             return Answer(200, encoded({"help": "" if found.data is None else found.data["help"], "see_also": None}))
-        if asked.path == HEALTH_PATH and asked.operation is Operation.READ:
-            codes, data = split_query(asked.data)
+        if parsed.path == HEALTH_PATH and parsed.operation is Operation.READ:
+            codes, data = split_query(parsed.data)
             health = await self._handle(request_of(call, Operation.READ, HEALTH_PATH, data))
             return health_answer(as_vault_answers(HEALTH_PATH, health.data or {}), codes)
-        reads = asked.operation is Operation.READ
-        request = request_of(call, asked.operation, asked.path, asked.data, lenient=True, as_stored=reads)
+        reads = parsed.operation is Operation.READ
+        request = request_of(call, parsed.operation, parsed.path, parsed.data, lenient=True, as_stored=reads)
         try:
-            if asked.path in _UNCOUNTED:
+            if parsed.path in _UNCOUNTED:
                 response = await self._handle(request)
             else:
                 response = await self._elections.serve(request)
         except NotFound as error:
             if error.details == NO_ROUTE:
-                return await self._nowhere(asked, call, error)
+                return await self._serve_unrouted(parsed, call, error)
             raise
         except ShareRejected as error:
-            if error.details.get("kind") != "repeated" or asked.path != UNSEAL_PATH:
+            if error.details.get("kind") != "repeated" or parsed.path != UNSEAL_PATH:
                 raise
             status = await self._handle(request_of(call, Operation.READ, SEAL_STATUS_PATH))
             return answer_of(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # a repeated share is not an error
         if is_expensive(response):
-            return await json_worker.run(_encode, response, asked, call)
-        return _encode(response, asked, call)
+            return await json_worker.run(_encode, response, parsed, call)
+        return _encode(response, parsed, call)
 
-    async def _nowhere(self, asked: VaultRequest, call: Call, error: NotFound) -> Answer:
+    async def _serve_unrouted(self, parsed: VaultRequest, call: Call, error: NotFound) -> Answer:
         """Respond to a path without a route, with the alternative if one is known.
 
         A known unsupported path does not get 404, which Vault's clients read as "nothing is stored yet".
         """
-        if why := why_absent(asked.path):
+        if why := why_absent(parsed.path):
             raise Unimplemented(why)
         try:
-            mount = await self._handle(request_of(call, Operation.READ, MOUNTS_PATH + asked.path))
+            mount = await self._handle(request_of(call, Operation.READ, MOUNTS_PATH + parsed.path))
         except (NotFound, PermissionDenied, Unimplemented):
             raise error from None
         if ((mount.data or {}).get("options") or {}).get("version") != "2":
             raise error
-        hint = Response(warnings=(versioned_path_hint(asked.operation),))
-        return answer_of(hint, asked.operation, asked.path, call.id)._replace(status=404)
+        hint = Response(warnings=(versioned_path_hint(parsed.operation),))
+        return answer_of(hint, parsed.operation, parsed.path, call.id)._replace(status=404)
 
 
-def _encode(response: Response, asked: VaultRequest, call: Call) -> Answer:
-    response = in_order(with_token(asked.path, response, asked.data, call.token), asked)
-    return answer_of(response, asked.operation, asked.path, call.id)
+def _encode(response: Response, parsed: VaultRequest, call: Call) -> Answer:
+    response = in_order(with_token(parsed.path, response, parsed.data, call.token), parsed)
+    return answer_of(response, parsed.operation, parsed.path, call.id)
 
 
 def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> VaultRequest:
     """Parse the request, including the credentials that some logins send in the Authorization header."""
     kind, accept = headers.get("content_type", ""), headers.get("accept", "")
-    asked = parse_request(scope["method"], path, scope["query_string"], kind, body, accept)
+    parsed = parse_request(scope["method"], path, scope["query_string"], kind, body, accept)
     authorization = headers.get("authorization", "")
     if authorization[:10].lower() == "negotiate " and path.endswith("/login"):
-        asked.data.setdefault("authorization", authorization)  # a Kerberos ticket
-    return with_basic(asked, authorization) if authorization[:6].lower() == "basic " else asked
+        parsed.data.setdefault("authorization", authorization)  # a Kerberos ticket
+    return with_basic(parsed, authorization) if authorization[:6].lower() == "basic " else parsed
 
 
-def _entry(asked: VaultRequest) -> Entry:
+def _entry(parsed: VaultRequest) -> Entry:
     """Return the interceptor's entry. Metrics show only the operation: a path can be as sensitive as a secret."""
-    return _PROBE if asked.path in _UNCOUNTED and not asked.help else _ENTRIES[asked.operation]
+    return _PROBE if parsed.path in _UNCOUNTED and not parsed.help else _ENTRIES[parsed.operation]
 
 
 _ENTRIES = {operation: Entry(name=f"Vault/{operation.value}", wraps=True) for operation in Operation}
@@ -209,14 +209,14 @@ def _call_of(request: tuple[Scope, Mapping[str, str]], call_id: str) -> Call:
     )
 
 
-def _path_for_refusals(scope: Scope) -> str:
+def _path_for_errors(scope: Scope) -> str:
     try:
         return path_of(scope["raw_path"])
     except InvalidArgument:  # the invalid path is the error being reported
         return ""
 
 
-def _stays(headers: Mapping[str, str]) -> bool:
+def _wants_redirect(headers: Mapping[str, str]) -> bool:
     """Return whether the caller wants a redirect to the leader instead of request forwarding."""
     return headers.get("stay", "").lower() in ("1", "t", "true")
 

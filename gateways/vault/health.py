@@ -32,14 +32,14 @@ def health_answer(found: Mapping[str, Any], query: Mapping[str, Any]) -> Answer:
     """Return the response for a node's state. query: the first result of `split_query`. Raises InvalidArgument."""
     state = found["state"]
     status = HEALTH_STATUS[state]
-    if state == "standby" and any(_says_yes(query[name]) for name in _STANDBY_OK if name in query):
+    if state == "standby" and any(_is_true(query[name]) for name in _STANDBY_OK if name in query):
         status = _status(query, "activecode", HEALTH_STATUS["active"])
     else:
         status = _status(query, _CODES.get(state, ""), status)
     return Answer(status, encoded(found))
 
 
-def _says_yes(value: Any) -> bool:
+def _is_true(value: Any) -> bool:
     return str(value).lower() not in ("false", "f", "0")
 
 

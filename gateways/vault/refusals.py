@@ -87,7 +87,7 @@ _CASES: Sequence[_Case] = (
     _case(Conflict, ".+/data/.+", "check-and-set parameter did not match the current version"),
 )
 
-_DONE: Mapping[type[HoldfastError], re.Pattern[str]] = {
+_NO_OP_SUCCESSES: Mapping[type[HoldfastError], re.Pattern[str]] = {
     NotFound: re.compile("P[A-Z]+ auth/(?:token/revoke(?:-accessor)?|.+/secret-id/lookup)|DELETE sys/audit/.+"),
     FailedPrecondition: re.compile("DELETE sys/generate-root/attempt"),
 }
@@ -120,10 +120,10 @@ def refusal(error: HoldfastError, path: str = "", method: str = "GET") -> Answer
     if isinstance(error, Unauthenticated) and _USERINFO.fullmatch(path):
         body = encoded({"error": "invalid_token", "error_description": error.message})
         return Answer(401, body, ((b"www-authenticate", b'Bearer error="invalid_token"'),))
-    writes, done = method in WRITING, _DONE.get(type(error))
+    writes, done = method in WRITING, _NO_OP_SUCCESSES.get(type(error))
     if done is not None and not error.details and done.fullmatch(f"{method} {path}"):
         return NOTHING
-    phrase, status = _in_vaults_words(error, path, writes=writes)
+    phrase, status = _find_vault_phrase(error, path, writes=writes)
     if status is None:
         if isinstance(error, NotFound) and not error.details and not writes:
             return NOT_THERE
@@ -135,7 +135,7 @@ def refusal(error: HoldfastError, path: str = "", method: str = "GET") -> Answer
     return Answer(status, encoded({"errors": [message]}), retry)
 
 
-def _in_vaults_words(error: HoldfastError, path: str, *, writes: bool) -> tuple[str, int | None]:
+def _find_vault_phrase(error: HoldfastError, path: str, *, writes: bool) -> tuple[str, int | None]:
     """Return Vault's phrase for an error, or "", and its status if that differs from the class's."""
     if isinstance(error, Unauthenticated):
         if REFUSED_BY in error.details:

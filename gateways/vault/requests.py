@@ -110,31 +110,31 @@ def parse_request(
     operation = _OPERATIONS.get(method)
     if operation is None:
         raise Unimplemented("the HTTP method is not supported: use GET, LIST, POST, PUT, PATCH or DELETE")
-    members = _query(query)
-    shows_help = _flag(members, "help")
+    parameters = _query(query)
+    shows_help = _flag(parameters, "help")
     if operation is Operation.READ:
-        lists, scans = _flag(members, "list"), _flag(members, "scan")
+        lists, scans = _flag(parameters, "list"), _flag(parameters, "scan")
         if lists or scans:
             method, operation = ("SCAN" if scans else "LIST"), Operation.LIST
     if method in WITH_BODY:
-        members = _body(content_type, body)
+        parameters = _body(content_type, body)
     if method == "SCAN":
-        members["recursive"] = True
+        parameters["recursive"] = True
     if path == _METRICS and accept.startswith(_OPEN_METRICS):
-        members.setdefault("format", "prometheus")
+        parameters.setdefault("format", "prometheus")
     if operation is Operation.READ and "//" in path and (ocsp := _split_ocsp(path)):
-        operation, path, members = Operation.UPDATE, ocsp[0], {"request": ocsp[1]}
+        operation, path, parameters = Operation.UPDATE, ocsp[0], {"request": ocsp[1]}
     if operation is Operation.UPDATE and _MOUNT.fullmatch(path):
-        members = _as_vault_names_kv(members)
-    return VaultRequest(operation=operation, path=path, data=members, help=shows_help)
+        parameters = _translate_kv_alias(parameters)
+    return VaultRequest(operation=operation, path=path, data=parameters, help=shows_help)
 
 
-_REDEEMS = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/token")
+_OIDC_TOKEN_PATH = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/token")
 
 
 def with_basic(asked: VaultRequest, authorization: str) -> VaultRequest:
     """Add the client id and secret from a Basic Authorization header to an OIDC token request (RFC 6749, 2.3.1)."""
-    if not _REDEEMS.fullmatch(asked.path):
+    if not _OIDC_TOKEN_PATH.fullmatch(asked.path):
         return asked
     try:
         name, colon, secret = base64.b64decode(authorization[6:], validate=True).decode().partition(":")
@@ -164,7 +164,7 @@ _MOUNT = re.compile(r"sys/mounts/(?!.*/tune$).+")
 _KV = {"kv": "1", "kv-v1": "1", "kv-v2": "2", "generic": "1"}
 
 
-def _as_vault_names_kv(mount: dict[str, Any]) -> dict[str, Any]:
+def _translate_kv_alias(mount: dict[str, Any]) -> dict[str, Any]:
     """Translate Vault's aliases of the kv engine in a mount request. As in Vault, `kv` defaults to version 1."""
     version = _KV.get(mount.get("type", "")) if isinstance(mount.get("type"), str) else None
     options = mount.get("options") or {}
@@ -192,10 +192,10 @@ def _query(query: bytes) -> dict[str, Any]:
         raise InvalidArgument(
             "the query cannot be parsed: percent-encode names and values as UTF-8", field="query"
         ) from None
-    return _collected(pairs)
+    return _group_by_name(pairs)
 
 
-def _collected(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
+def _group_by_name(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
     """Return the parameters by name. A repeated parameter becomes a list."""
     found: dict[str, Any] = {}
     for name, value in pairs:
@@ -208,11 +208,11 @@ def _collected(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
     return found
 
 
-def _flag(members: dict[str, Any], name: str) -> bool:
-    """Remove a boolean query parameter from `members` and return its value."""
-    if name not in members:
+def _flag(parameters: dict[str, Any], name: str) -> bool:
+    """Remove a boolean query parameter from `parameters` and return its value."""
+    if name not in parameters:
         return False
-    value = members.pop(name)
+    value = parameters.pop(name)
     text = str(value).lower()
     if text in _TRUE:
         return True

@@ -216,7 +216,7 @@ async def test_a_mount_without_versions_is_not_written_to() -> None:
 
 async def test_more_secrets_than_can_be_put_in_order_come_in_that_of_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lists, "SORTED_MAX", 4)
-    monkeypatch.setattr(lists, "_ASKED_FOR", 2)
+    monkeypatch.setattr(lists, "_FETCH_SIZE", 2)
     node = await CoreNode().bootstrap()
 
     async def page(**members: Any) -> Any:

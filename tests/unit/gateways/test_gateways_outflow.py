@@ -104,7 +104,7 @@ async def test_so_they_are_over_http(protocol: str, monkeypatch: pytest.MonkeyPa
     async def answer(*_request: Any) -> vault.Answer | aws.Answer:
         return vault.Answer(200, b"x" * MIB) if protocol == "vault" else aws.Answer({"x": "x" * MIB})
 
-    monkeypatch.setattr(gateway, "_answer", answer)
+    monkeypatch.setattr(gateway, "_serve_request", answer)
     held = list[tuple[int, int]]()
 
     async def receive() -> Event:
