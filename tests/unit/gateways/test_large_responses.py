@@ -137,8 +137,8 @@ async def test_a_caller_that_is_cancelled_just_before_its_turn_in_a_worker_pool_
     running, waiting = (asyncio.create_task(pool.run(blocked.wait)) for _ in range(2))
     await asyncio.sleep(0)
     waiting.cancel()
-    pool._release()  # as when the running work ends in the same iteration of the event loop
     blocked.set()
+    pool._release()  # as when the running work ends in the same iteration of the event loop
     await running
     with pytest.raises(asyncio.CancelledError):
         await waiting
