@@ -1,4 +1,4 @@
-"""What the leader does by itself about what the cluster stores. A performance secondary does it for its own records."""
+"""The leader's background maintenance jobs. A performance secondary runs them for its local records."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from holdfast.storage.barrier import Barrier
 
 
 class Upkeep:
-    """See the module. barrier: the open barrier; raises Sealed."""
+    """Assembles the maintenance jobs. barrier: returns the unsealed barrier, or raises Sealed."""
 
     def __init__(
         self,
@@ -70,7 +70,7 @@ class Upkeep:
         )
 
     def loops(self, loop: Callable[..., LeaderLoop]) -> Sequence[LeaderLoop]:
-        """loop: makes one of a name, a step and a rest."""
+        """Return the jobs. loop: creates a LeaderLoop from a name, a step and an optional `rest` function."""
 
         own = partial(self._replication.unless_secondary, shared=False)
 
