@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from holdfast.audit_devices.common.delivery import Refused, Sender
-from holdfast.audit_devices.common.options import trusting, write_timeout_s
+from holdfast.audit_devices.common.delivery import BatchRejected, Sender
+from holdfast.audit_devices.common.options import tls_context, write_timeout_s
 from holdfast.common import http
 from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import Field, Text
@@ -106,7 +106,7 @@ class _Posts:
     def __init__(self, settings: _Settings) -> None:
         self._settings = settings
         self._headers = {"Content-Type": "application/x-ndjson"}
-        self._context = trusting(settings.ca_file) if settings.tls else None
+        self._context = tls_context(settings.ca_file) if settings.tls else None
         if settings.authorization_file:
             self._headers["Authorization"] = _authorization(settings.authorization_file)
         self._connection: http.Connection | None = None
@@ -133,7 +133,7 @@ class _Posts:
         if 200 <= status < 300:
             return
         if 300 <= status < 500 and status not in _AGAIN:
-            raise Refused(f"HTTP status {status}")
+            raise BatchRejected(f"HTTP status {status}")
         raise ConnectionError(f"the receiver returned HTTP status {status}")
 
     async def _post(self, body: bytes) -> int:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 
 from holdfast.audit_devices.common.delivery import Sender
-from holdfast.audit_devices.common.options import host_and_port, trusting, write_timeout_s
+from holdfast.audit_devices.common.options import host_and_port, tls_context, write_timeout_s
 from holdfast.audit_devices.common.transports import Datagrams, Streams
 from holdfast.core.plugin import Field, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain
@@ -107,7 +107,7 @@ class _Settings:
             return Sender(datagrams, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
         opening: dict[str, object] = {"host": self.host, "port": self.port}
         if self.kind == "tls":
-            opening |= {"ssl": trusting(self.ca_file), "server_hostname": self.host}
+            opening |= {"ssl": tls_context(self.ca_file), "server_hostname": self.host}
         streams = Streams(opening, lambda line: _counted(message(line)))
         return Sender(streams, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
 

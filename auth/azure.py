@@ -18,8 +18,8 @@ import msgspec
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import ask, check_url, trust_of
-from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
+from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
@@ -152,7 +152,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if str(jwt_claims.get("tid", "")).lower() != tenant or not issuer.endswith(
         f"/{tenant}"
     ):  # all tenants share the signing keys
-        raise Refused("the tid or iss claim names another tenant")
+        raise LoginRejected("the tid or iss claim names another tenant")
     groups = claims.groups(wanted, jwt_claims) or ()
     metadata = {"role": name, "oid": str(jwt_claims.get("oid", "")), **_resource(jwt_claims)}
     known = {_GROUPS: " ".join(one for one in groups if one.lower() in _lower(role.bound_group_ids))}
@@ -180,13 +180,15 @@ def _resource(said: Mapping[str, Any]) -> Mapping[str, str]:
 async def _located(ctx: HandlerContext, view: StorageView, config: Config, metadata: Mapping[str, str]) -> str:
     """Return the location of a virtual machine or scale set. Raises Refused or Unavailable."""
     if not all(getattr(config, name) for name in _LOCATES):
-        raise Refused(f"bound_locations needs access to Azure Resource Manager: write {', '.join(_LOCATES)} to config")
+        raise LoginRejected(
+            f"bound_locations needs access to Azure Resource Manager: write {', '.join(_LOCATES)} to config"
+        )
     kind = metadata.get("resource_type", "")
     if kind not in _MACHINES:
-        raise Refused(
+        raise LoginRejected(
             "bound_locations applies to virtual machines and scale sets, but the token is for another resource type"
         )
-    asking = await view.parsed("config", key_source.Asking)
+    asking = await view.parsed("config", key_source.ProviderThrottles)
     token = await asking.provider(ctx, access_token, config)
     place = (
         f"{config.resource_manager_url.rstrip('/')}/subscriptions/{quote(metadata['subscription_id'])}/resourceGroups/"
@@ -206,7 +208,7 @@ def access_token(config: Config) -> str:
         }
     )
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
-    found = ask("Azure", config.token_url, "", body, form).get("access_token")
+    found = fetch_json("Azure", config.token_url, "", body, form).get("access_token")
     if not isinstance(found, str):
         raise Unavailable("Azure returned no access token for client_id")
     return found
@@ -215,7 +217,9 @@ def access_token(config: Config) -> str:
 def location(place: str, token: str) -> str:
     """Return a resource's location, or "" if the resource does not exist. Blocks. Raises Unavailable."""
     headers = (("Authorization", f"Bearer {token}"),)
-    return _plain(str(ask("Azure", f"{place}?api-version={_API_VERSION}", "", "", headers, (404,)).get("location", "")))
+    return _plain(
+        str(fetch_json("Azure", f"{place}?api-version={_API_VERSION}", "", "", headers, (404,)).get("location", ""))
+    )
 
 
 def _plain(place: str) -> str:
@@ -227,15 +231,15 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
     """Raise Refused unless the role accepts the identity."""
     principals = role.bound_service_principal_ids
     if principals and metadata["oid"].lower() not in _lower(principals) and principals != ("*",):
-        raise Refused("the identity does not match bound_service_principal_ids")
+        raise LoginRejected("the identity does not match bound_service_principal_ids")
     if (
         role.bound_group_ids
         and _GROUPS in metadata
         and not _lower(role.bound_group_ids) & _lower(metadata[_GROUPS].split())
     ):
-        raise Refused("the identity's groups do not match bound_group_ids")
+        raise LoginRejected("the identity's groups do not match bound_group_ids")
     if role.bound_locations and metadata.get("location", "") not in map(_plain, role.bound_locations):
-        raise Refused("the resource does not match bound_locations")
+        raise LoginRejected("the resource does not match bound_locations")
     scale_set = metadata.get("resource_type") == "microsoft.compute/virtualmachinescalesets"
     for member, value in (
         ("bound_subscription_ids", metadata.get("subscription_id")),
@@ -244,7 +248,7 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
     ):
         allowed = _lower(getattr(role, member))
         if allowed and value not in allowed:
-            raise Refused(f"the resource does not match {member}")
+            raise LoginRejected(f"the resource does not match {member}")
 
 
 def _lower(ids: Iterable[str]) -> set[str]:

@@ -21,7 +21,7 @@ import msgspec
 
 from holdfast.auth.common.http_client import check_url, fetch
 from holdfast.auth.common.policy_mappings import Entries, Entry, load
-from holdfast.auth.common.rejections import Refused, check_network, login_path
+from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Field,
@@ -123,9 +123,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     check_network(ctx, config.params)
     found = await ctx.compute(member, config.base_url, config.organization_id, ctx.data["token"])
     if found is None:
-        raise Refused("GitHub rejected the token")
+        raise LoginRejected("GitHub rejected the token")
     if not found.login:
-        raise Refused("the token's owner is not in the organization, or the token lacks the read:org scope")
+        raise LoginRejected("the token's owner is not in the organization, or the token lacks the read:org scope")
     path, seen = f"seen/{found.login.lower()}", Entry(groups=found.teams)
     if await load(view, path) != seen:
         view.put(path, msgspec.msgpack.encode(seen))

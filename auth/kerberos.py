@@ -21,11 +21,11 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.common.ldap_config import DIRECTORY, directory_of, directory_shown, directory_stays
-from holdfast.auth.common.ldap_renewal import account_facts, check_active, groups_now, noted
+from holdfast.auth.common.ldap_config import DIRECTORY, directory_from_request, directory_response, retained_parameters
+from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
 from holdfast.auth.common.ldap_search import Directory, Person, look_up
-from holdfast.auth.common.policy_mappings import POLICIES, Entries, is_plain, policies_of
-from holdfast.auth.common.rejections import Refused, check_network, login_path
+from holdfast.auth.common.policy_mappings import POLICIES, Entries, is_normalized, policies_of
+from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.settings import Settings
 from holdfast.common import gssapi
 from holdfast.core.plugin import (
@@ -118,7 +118,7 @@ class KerberosMethod:
         config, name, known = await _SETTINGS.find(view), metadata.get("user", ""), await _GROUPS.find(view)
         if config is None or metadata.get("realm") != config.realm:  # the same name in another realm is another user
             return None
-        groups = await groups_now(ctx, view, name, None if known is None else known.directory, metadata)
+        groups = await current_groups(ctx, view, name, None if known is None else known.directory, metadata)
         return None if groups is None else await _login_of(view, config, name, groups)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
@@ -142,20 +142,20 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     except ValueError:
         token = b""
     if scheme.lower() != "negotiate" or not token:
-        raise Refused("the request contains no Kerberos ticket")
+        raise LoginRejected("the request contains no Kerberos ticket")
     said = await ctx.compute(judged, token, config.keytab, config.service_account)
     if said.problem:
-        raise Refused(f"the ticket is invalid: {said.problem}")
+        raise LoginRejected(f"the ticket is invalid: {said.problem}")
     name, _, realm = said.who.rpartition("@")
     if realm != config.realm:
-        raise Refused("the client principal belongs to another realm")
+        raise LoginRejected("the client principal belongs to another realm")
     name = (name.partition("/")[0] if config.remove_instance_name else name).lower()
-    if not is_plain(name) or "/" in name:
-        raise Refused("the principal has an instance or is not normalized: see remove_instance_name")
+    if not is_normalized(name) or "/" in name:
+        raise LoginRejected("the principal has an instance or is not normalized: see remove_instance_name")
     await _use_up(ctx, view, said.known_by)
     person = await _found(ctx, view, name)
     check_active(ctx, person)
-    login = await _login_of(view, config, name, await noted(view, name, person))
+    login = await _login_of(view, config, name, await record_groups(view, name, person))
     # The principal is canonical, unless the directory says that it is a second name of another principal.
     alias = person.alias.lower() if person.alias.lower() in person.names else name
     others = tuple(one for one in person.names if one != alias)
@@ -167,7 +167,7 @@ async def _use_up(ctx: HandlerContext, view: StorageView, known_by: str) -> None
     ends = (int(ctx.now.timestamp()) // USED_S + 2) * USED_S  # entries last between one and two times USED_S
     for at in (ends, ends - USED_S):
         if await view.get(f"used/{at}-{known_by}") is not None:
-            raise Refused("the ticket is a replay: each can be used once")
+            raise LoginRejected("the ticket is a replay: each can be used once")
     view.put(f"used/{ends}-{known_by}", b"")
 
 
@@ -178,7 +178,7 @@ async def _found(ctx: HandlerContext, view: StorageView, name: str) -> Person:
         return Person(name, ())
     found: Person | None = await ctx.compute(look_up, known.directory, name)
     if found is None:
-        raise Refused("the LDAP server in config/ldap has no user with this name")
+        raise LoginRejected("the LDAP server in config/ldap has no user with this name")
     return found
 
 
@@ -189,7 +189,7 @@ async def _login_of(view: StorageView, config: Config, name: str, groups: tuple[
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=shown)
 
 
-class Judged(msgspec.Struct, frozen=True):
+class TicketVerification(msgspec.Struct, frozen=True):
     """The result of verifying a token. who: the client principal. known_by: the key in the replay cache. problem: why
     verification failed.
     """
@@ -199,7 +199,7 @@ class Judged(msgspec.Struct, frozen=True):
     problem: str = ""
 
 
-def judged(token: bytes, keytab: bytes, service: str) -> Judged:
+def judged(token: bytes, keytab: bytes, service: str) -> TicketVerification:
     """Verify a SPNEGO token in a subprocess. Blocks. Raises Unavailable."""
     asked = json.dumps({"token": token.hex(), "keytab": keytab.hex(), "service": service})
     command = [sys.executable, "-I", "-S", gssapi.__file__]
@@ -214,7 +214,7 @@ def judged(token: bytes, keytab: bytes, service: str) -> Judged:
                 timeout=TIMEOUT_S,
                 check=True,
             )
-        said = msgspec.json.decode(ended.stdout, type=Judged)
+        said = msgspec.json.decode(ended.stdout, type=TicketVerification)
     except (OSError, ValueError, subprocess.SubprocessError) as error:
         raise Unavailable(f"the ticket verification process failed: {type(error).__name__}") from None
     if gssapi.LIBRARY in said.problem:
@@ -265,7 +265,7 @@ def _shown(config: Config) -> dict[str, Any]:
 
 
 async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | None) -> Groups:  # noqa: ARG001
-    return Groups(directory=directory_of(ctx.data, None if before is None else before.directory))
+    return Groups(directory=directory_from_request(ctx.data, None if before is None else before.directory))
 
 
 _SETTINGS = Settings(Config, _CONFIG, _made, _shown, help="Configure the service's keytab and the token parameters.")
@@ -273,8 +273,8 @@ _GROUPS = Settings(
     Groups,
     DIRECTORY,
     _directory,
-    lambda groups: directory_shown(groups.directory),
+    lambda groups: directory_response(groups.directory),
     help="Configure the LDAP server for group lookups.",
     path="config/ldap",
-    stays=lambda groups: directory_stays(groups.directory),
+    stays=lambda groups: retained_parameters(groups.directory),
 )

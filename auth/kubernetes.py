@@ -13,8 +13,8 @@ from typing import Any
 
 import jwt
 
-from holdfast.auth.common.http_client import ask, check_url, trust_of
-from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
+from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
@@ -121,9 +121,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     role = await _ROLES.admitting(ctx, view, name)
     token = ctx.data["jwt"].strip()
     if not token.isascii() or not token.isprintable():
-        raise Refused("the JWT is malformed")
+        raise LoginRejected("the JWT is malformed")
     if not config.disable_iss_validation and _issuer(token) != (config.issuer or _ISSUER):
-        raise Refused("the iss claim does not match the configured issuer")
+        raise LoginRejected("the iss claim does not match the configured issuer")
     found = await ctx.compute(
         reviewed,
         config.kubernetes_host,
@@ -133,7 +133,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         role.audience,
     )
     if found is None:
-        raise Refused("the API server rejected the token, or the token lacks the role's audience")
+        raise LoginRejected("the API server rejected the token, or the token lacks the role's audience")
     namespace, account, uid = found
     metadata = {
         "role": name,
@@ -151,14 +151,14 @@ def _issuer(token: str) -> Any:
     try:
         return jwt.decode(token, options={"verify_signature": False}).get("iss")
     except jwt.PyJWTError:
-        raise Refused("the JWT is malformed") from None
+        raise LoginRejected("the JWT is malformed") from None
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
     """Raise Refused unless the role accepts the service account."""
     for name in ("service_account_name", "service_account_namespace"):
         if not {metadata[name], "*"} & set(getattr(role, f"bound_{name}s")):
-            raise Refused(f"the service account does not match bound_{name}s")
+            raise LoginRejected(f"the service account does not match bound_{name}s")
 
 
 def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -> tuple[str, str, str] | None:
@@ -172,7 +172,7 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
     body = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec})
     shown = (("Authorization", f"Bearer {reviewer}"),)
     refusals = (401,) if reviewer == token else ()  # an invalid token cannot review itself
-    status = ask(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, shown, refusals).get("status")
+    status = fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, shown, refusals).get("status")
     if not isinstance(status, dict) or status.get("authenticated") is not True:
         return None
     if audience and audience not in (status.get("audiences") or ()):  # a server without audience support returns none

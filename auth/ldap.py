@@ -16,21 +16,21 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.common.ldap_config import DIRECTORY, directory_of, directory_shown, directory_stays
-from holdfast.auth.common.ldap_renewal import account_facts, check_active, groups_now, noted
-from holdfast.auth.common.ldap_search import Directory, Person, canonical_name, recognise
+from holdfast.auth.common.ldap_config import DIRECTORY, directory_from_request, directory_response, retained_parameters
+from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
+from holdfast.auth.common.ldap_search import Directory, Person, authenticate_user, canonical_name
 from holdfast.auth.common.policy_mappings import (
     NAME,
     POLICIES,
     WITH_GROUPS,
     Entries,
     Entry,
-    is_plain,
+    is_normalized,
     load,
     named,
     policies_of,
 )
-from holdfast.auth.common.rejections import Refused, check_network, logs_in
+from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Field,
@@ -82,7 +82,7 @@ class LdapMethod:
                 "login/{name}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        logs_in(_REFUSED, _login),
+                        login_handler(_REFUSED, _login),
                         "Log in and receive a token.",
                         _LOGIN,
                         alias=named,
@@ -101,14 +101,14 @@ class LdapMethod:
     ) -> Login | None:
         """Re-evaluate a login for token renewal, with the user's current LDAP groups if the server can be searched."""
         name, config = metadata.get("username", ""), await _SETTINGS.find(view)
-        groups = await groups_now(ctx, view, name, None if config is None else config.directory, metadata)
+        groups = await current_groups(ctx, view, name, None if config is None else config.directory, metadata)
         return None if config is None or groups is None else await _login_of(view, config, name, groups, metadata)
 
 
 async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
     """Resolve the canonical name for the lockout. A login that is rejected anyway does not reach the LDAP server."""
     name, config = named(ctx), await _SETTINGS.find(view)
-    if config is None or not config.directory.searches or not is_plain(name):
+    if config is None or not config.directory.searches or not is_normalized(name):
         return ""
     if not contained(ctx.remote_address, config.params.token_bound_cidrs):
         return ""
@@ -117,22 +117,22 @@ async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, config = named(ctx), await _SETTINGS.load(view)
-    if not is_plain(name):
-        raise Refused(
+    if not is_normalized(name):
+        raise LoginRejected(
             "the username is not normalized: it has extra spaces, compatibility characters or control characters"
         )
     check_network(ctx, config.params)
-    person: Person | None = await ctx.compute(recognise, config.directory, name, ctx.data["password"])
+    person: Person | None = await ctx.compute(authenticate_user, config.directory, name, ctx.data["password"])
     if person is None:
-        raise Refused("the LDAP server rejected the username or password")
+        raise LoginRejected("the LDAP server rejected the username or password")
     if person.problem:
-        raise Refused(person.problem)
+        raise LoginRejected(person.problem)
     check_active(ctx, person)
     alias, known = person.alias.lower() or name, account_facts(person)
     if alias in person.names:
         known[_USER_ENTRY] = alias
     others = tuple(one for one in dict.fromkeys((person.alias, *person.names)) if one and one != alias)
-    login = await _login_of(view, config, name, await noted(view, name, person), known)
+    login = await _login_of(view, config, name, await record_groups(view, name, person), known)
     return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=known)
 
 
@@ -149,11 +149,11 @@ async def _login_of(
 
 
 def _shown(config: Config) -> dict[str, Any]:
-    return {**directory_shown(config.directory), **config.params.shown()}
+    return {**directory_response(config.directory), **config.params.shown()}
 
 
 async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    directory = directory_of(ctx.data, None if before is None else before.directory)
+    directory = directory_from_request(ctx.data, None if before is None else before.directory)
     return Config(directory=directory, params=(TokenParams() if before is None else before.params).changed(ctx.data))
 
 
@@ -163,5 +163,5 @@ _SETTINGS = Settings(
     _made,
     _shown,
     help="Configure the LDAP server and the searches for users and groups.",
-    stays=lambda config: directory_stays(config.directory),
+    stays=lambda config: retained_parameters(config.directory),
 )

@@ -15,8 +15,8 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_plain, load, named
-from holdfast.auth.common.rejections import Refused, check_network, logs_in
+from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_normalized, load, named
+from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
@@ -93,7 +93,7 @@ class RadiusMethod:
 
     def paths(self) -> Sequence[PathSpec]:
         login = OperationSpec(
-            logs_in(_REFUSED, _login), "Log in and receive a token.", _LOGIN, alias=_name, asks_outside=True
+            login_handler(_REFUSED, _login), "Log in and receive a token.", _LOGIN, alias=_name, asks_outside=True
         )
         return (
             _SETTINGS.spec(),
@@ -124,12 +124,12 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, config = _name(ctx), await _SETTINGS.load(view)
     if not name:
         raise InvalidArgument("username is missing", field="username")
-    if not is_plain(name) or "/" in name:
-        raise Refused("the username is not normalized, or contains a slash")
+    if not is_normalized(name) or "/" in name:
+        raise LoginRejected("the username is not normalized, or contains a slash")
     check_network(ctx, config.params)
     alias = await ctx.compute(accepted, config.server, name, ctx.data["password"])
     if not alias:
-        raise Refused("the RADIUS server rejected the username or password")
+        raise LoginRejected("the RADIUS server rejected the username or password")
     login = await _login_of(view, config, name)
     return msgspec.structs.replace(login, alias=alias, other_aliases=() if alias == name else (name,))
 

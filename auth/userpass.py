@@ -16,8 +16,8 @@ import msgspec
 
 from holdfast.auth.common import passwords
 from holdfast.auth.common.passwords import PasswordHash
-from holdfast.auth.common.records import Made, Records
-from holdfast.auth.common.rejections import Refused, check_network, logs_in
+from holdfast.auth.common.records import Records, RecordWithWarnings
+from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.core.plugin import (
     Duration,
     Field,
@@ -109,7 +109,10 @@ class UserpassMethod:
                 "login/{username}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        logs_in(_REFUSED, _login), "Log in and receive a token.", {"password": _GIVEN}, alias=_name
+                        login_handler(_REFUSED, _login),
+                        "Log in and receive a token.",
+                        {"password": _GIVEN},
+                        alias=_name,
                     )
                 },
                 "Log in with a username and password.",
@@ -130,7 +133,7 @@ def _login_of(user: _User, name: str) -> Login:
 
 
 class _Users(Records[_User]):
-    async def made(self, ctx: HandlerContext, view: StorageView, before: _User | None) -> Made[_User]:  # noqa: ARG002
+    async def made(self, ctx: HandlerContext, view: StorageView, before: _User | None) -> RecordWithWarnings[_User]:  # noqa: ARG002
         stored = passwords.UNKNOWN if before is None else before.password
         if ctx.data["password"]:
             stored = await _hashed(ctx)
@@ -173,7 +176,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     stored = passwords.UNKNOWN if user is None else user.password
     right = await ctx.compute(passwords.matches, password, stored)
     if user is None or not right:
-        raise Refused("the user does not exist" if user is None else "the password is wrong")
+        raise LoginRejected("the user does not exist" if user is None else "the password is wrong")
     check_network(ctx, user.params)
     if not stored.current:
         _USERS.put(view, name, msgspec.structs.replace(user, password=await _hashed(ctx)))

@@ -34,7 +34,7 @@ def _serving(code: str) -> Patch:
     old = "        self._handle = self._core.handle\n"
     lines = "".join(f"            {line}\n" for line in code.strip().splitlines())
     return Patch(
-        "server/parts.py",
+        "server/node.py",
         old,
         f"""        async def handle(request):
 {lines}            return await self._core.handle(request)
@@ -154,18 +154,19 @@ BUGS: dict[str, KnownBug] = {
             Patch("core/tokens/store.py", "async def recognised(", "_SEEN = {}\n\n\nasync def recognised("),
             Patch(
                 "core/tokens/store.py",
-                "    if record is None:\n        return None\n    entry = decode(record)\n    return Known(",
+                "    if record is None:\n        return None\n    entry = decode(record)\n"
+                "    return AuthenticatedToken(",
                 """    record = record or _SEEN.get(token_hash)
     if record is None:
         return None
     entry = decode(record)
-    _SEEN[token_hash], _SEEN[entry.accessor] = record, Known(token_hash, entry)
-    return Known(""",
+    _SEEN[token_hash], _SEEN[entry.accessor] = record, AuthenticatedToken(token_hash, entry)
+    return AuthenticatedToken(""",
             ),
             Patch(
                 "core/tokens/engine.py",
-                "store.named(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)\n",
-                "store.named(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)\n"
+                "store.by_accessor(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)\n",
+                "store.by_accessor(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)\n"
                 "    known = known or store._SEEN.get(ctx.caller.accessor)\n",
             ),
         ),
@@ -194,7 +195,7 @@ BUGS: dict[str, KnownBug] = {
         "writes are taken though no node has room above its reserve",
         ("refuses-writes",),
         "writes while the disks of all nodes are nearly full",
-        (Patch("server/parts.py", "check_room=self._disk.check,", "check_room=lambda: None,"),),
+        (Patch("server/node.py", "check_room=self._disk.check,", "check_room=lambda: None,"),),
     ),
     "outlive-lease": KnownBug(
         "leases are ended an hour too late",

@@ -26,7 +26,7 @@ from holdfast.chaos.hosts import sandbox, selection
 from holdfast.chaos.outcome import Outcome, Result
 from holdfast.chaos.runner import NODES_FOLDER, Settings, not_run
 from holdfast.chaos.scenario import Scenario
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 
 FILE = "campaign.json"
 OUTPUT = "run.log"
@@ -173,7 +173,7 @@ class Runs:
                 process = subprocess.Popen(argv, stdout=said, stderr=subprocess.STDOUT, start_new_session=True)
         else:
             process = subprocess.Popen(argv, start_new_session=True)
-        end_with_me(process.pid)
+        kill_on_exit(process.pid)
         self._running.append(_Running(job, host, process, time.monotonic() + job.limit_s))
         if self.signal:  # it came while the process was being started
             process.send_signal(self.signal)

@@ -25,7 +25,7 @@ from holdfast.client.retry import Effect
 from holdfast.client.seal_providers import AsyncSealProviders
 from holdfast.client.session import Attempt, CallSession, ClientBase
 from holdfast.client.sync import Client
-from holdfast.client.watch_aio import AsyncKvWatch, ending
+from holdfast.client.watch_aio import AsyncKvWatch, is_cancelling
 from holdfast.common.clock import elapsed_s
 
 T = TypeVar("T")
@@ -228,7 +228,7 @@ class _HedgedRead:
 
         Raises `problem` if there is no hedge, or if the hedge fails too.
         """
-        if self._second is None or ending():
+        if self._second is None or is_cancelling():
             raise problem
         try:
             return await self._second

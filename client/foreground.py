@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Iterable, Iterator
 
 
-def is_in_front() -> bool:
+def is_in_foreground() -> bool:
     """Return whether this process is in the terminal's foreground group, whose members all get keyboard signals."""
     try:
         with open("/dev/tty", "rb") as terminal:
@@ -18,7 +18,7 @@ def is_in_front() -> bool:
         return False
 
 
-def stop_along(process: subprocess.Popen[bytes]) -> None:
+def mirror_stops(process: subprocess.Popen[bytes]) -> None:
     """Stop this process whenever the child is stopped (by Ctrl-Z or `suspend`), until the child exits.
 
     The parent shell sees only this process, and otherwise would not reclaim the terminal.

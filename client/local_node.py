@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 
 LOOPBACK = "127.0.0.1"
 PORTS = range(12_000, 32_000)
@@ -173,7 +173,7 @@ class LocalNode:
                 log.fileno(),
                 {**os.environ, **self.environment, **(extra_environment or {})},
             )
-        end_with_me(self.process.pid)
+        kill_on_exit(self.process.pid)
         (self.directory / "pid").write_text(f"{self.process.pid}\n")
 
     def signal(self, number: signal.Signals) -> None:

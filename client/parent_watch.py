@@ -30,7 +30,7 @@ class WatcherGone(Exception):
     """The watcher was killed, so children would outlive this process. Restart this process."""
 
 
-def end_with_me(pid: int) -> None:
+def kill_on_exit(pid: int) -> None:
     """Have the child killed with SIGKILL when this process exits. The child may exit and be reaped earlier.
 
     Call this immediately after starting the child, which is unwatched until then. Raises WatcherGone.

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from holdfast.common.hcl.lexer import Lines, Misplaced, refuse, tokenize_with_comments
+from holdfast.common.hcl.lexer import HclError, Lines, refuse, tokenize_with_comments
 
 DEPTH_MAX = 64
 
@@ -76,7 +76,7 @@ def format_policy(text: str) -> str:
         if reader.next.text == "{":
             raise NotHcl("the policy is JSON, and fmt formats only HCL")
         body = reader.body(closing="", depth=0)
-    except Misplaced as error:
+    except HclError as error:
         line, column = Lines(text).place(error.at)
         raise NotHcl(f"line {line}, column {column}: {error.what}") from None
     lines = _body_lines(body.members, "")

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 RENEW_AT = 2 / 3
 """The fraction of its TTL after which a token or lease is renewed."""
 
-PASSING = (Unavailable, Overloaded, OutcomeUnknown, NamespaceLocked)
+TRANSIENT_ERRORS = (Unavailable, Overloaded, OutcomeUnknown, NamespaceLocked)
 """Transient errors, which say nothing about the token or lease. Renewal is retried until it expires."""
 
 AGAIN_S = 5.0
@@ -39,7 +39,7 @@ def keep_token(client: Client, say: Callable[[str], None], *, sleep: Callable[[f
             sleep(ttl_s * RENEW_AT)
             try:
                 auth = client.logical.write("auth/token/renew-self").auth or {}
-            except PASSING:
+            except TRANSIENT_ERRORS:
                 ttl_s *= 1 - RENEW_AT
             else:
                 ttl_s, renewable = float(auth.get("lease_duration") or 0), bool(auth.get("renewable"))
@@ -53,5 +53,5 @@ def _lookup_token(client: Client, sleep: Callable[[float], None]) -> Mapping[str
     while True:
         try:
             return client.logical.read("auth/token/lookup-self").data or {}
-        except PASSING:
+        except TRANSIENT_ERRORS:
             sleep(AGAIN_S)

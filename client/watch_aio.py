@@ -68,7 +68,7 @@ class AsyncKvWatch(Watch):
             except TimeoutError:
                 pass
             except asyncio.CancelledError:  # closing the watch or its client cancels the stream
-                if ending():
+                if is_cancelling():
                     raise
             finally:
                 stream.cancel()
@@ -76,7 +76,7 @@ class AsyncKvWatch(Watch):
                 await self._sleep(attempts.failed(failure))
 
 
-def ending() -> bool:
+def is_cancelling() -> bool:
     """Return whether the current task is being cancelled, as opposed to only the call that it awaits."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0

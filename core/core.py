@@ -23,7 +23,12 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_worker
 from holdfast.core import audit, tokens
 from holdfast.core.audit import AuditSource, AuditTrail
-from holdfast.core.background.worker_pool import KNOWN_WAITING_MAX, OUTSIDE_MAX, STRANGERS_NICE, WorkerPool
+from holdfast.core.background.worker_pool import (
+    AUTHENTICATED_WAITING_MAX,
+    EXTERNAL_CALLS_MAX,
+    UNAUTHENTICATED_NICE,
+    WorkerPool,
+)
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.leases.engine import lease_mounts
 from holdfast.core.logins.engine import lockout_mounts
@@ -34,7 +39,7 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces import canonical
-from holdfast.core.namespaces.defaults import begin
+from holdfast.core.namespaces.defaults import initialize_namespace
 from holdfast.core.namespaces.engine import namespace_mounts
 from holdfast.core.network.engine import network_mounts
 from holdfast.core.network.guard import NetworkGuard
@@ -46,10 +51,10 @@ from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.inspector import Inspector
-from holdfast.core.pipeline.node_operations import Actions
-from holdfast.core.pipeline.postprocess import Postprocessor, as_lenient
-from holdfast.core.pipeline.side_effects import Acting
-from holdfast.core.pipeline.write_path import Writes, run
+from holdfast.core.pipeline.node_operations import ActionRunner
+from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
+from holdfast.core.pipeline.side_effects import SideEffectRunner
+from holdfast.core.pipeline.write_path import WritePath, run
 from holdfast.core.pipeline.write_retries import WriteRetries
 from holdfast.core.plugin import Caller, Engine
 from holdfast.core.plugin.times import LONGEST_TTL_S, rfc3339
@@ -61,8 +66,8 @@ from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.engine import quota_mounts
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.reads.batch import ReadsTogether
-from holdfast.core.reads.coalescer import AT_ONCE_MAX, ReadsInTurn
+from holdfast.core.reads.batch import ReadBatch
+from holdfast.core.reads.coalescer import READS_PER_ITERATION_MAX, ReadCoalescer
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
@@ -166,9 +171,9 @@ class Core:
         self._limits = limits or Limits()
         contexts = Contexts(
             policy or policies,
-            workers=WorkerPool(waiting_max=KNOWN_WAITING_MAX),
-            unauthenticated=WorkerPool(name="strangers", nice=STRANGERS_NICE),
-            outside=WorkerPool(running_max=OUTSIDE_MAX, name="outside"),
+            workers=WorkerPool(waiting_max=AUTHENTICATED_WAITING_MAX),
+            unauthenticated=WorkerPool(name="strangers", nice=UNAUTHENTICATED_NICE),
+            outside=WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"),
             runtime=runtime,
             longest_ttl_s=longest_ttl_s,
         )
@@ -179,7 +184,7 @@ class Core:
         consensus.subscribe(self._cache.applied)
         self._committer = Committer(consensus, gate=self._gate, cache=self._cache, runtime=runtime, limits=self._limits)
         self.inspector = Inspector(self._admission, self._committer, self._accept)
-        self._coalescer = ReadsInTurn(
+        self._coalescer = ReadCoalescer(
             self._new_batch,
             self._admission.decision_cache,
             self._cache,
@@ -187,8 +192,8 @@ class Core:
             lambda: consensus.overdue(),
             self._gate,
         )
-        acting = Acting(self._committer, runtime, check_side_effects)
-        self._writes = Writes(
+        acting = SideEffectRunner(self._committer, runtime, check_side_effects)
+        self._writes = WritePath(
             self._admission,
             self._committer,
             Postprocessor(batch, lease_quotas, acting, runtime),
@@ -198,7 +203,7 @@ class Core:
             check_room=check_room,
             deferral=Deferral(engines, self._gate),
         )
-        self._actions = Actions(
+        self._actions = ActionRunner(
             node_id,
             consensus=consensus,
             forwarder=forwarder,
@@ -256,7 +261,7 @@ class Core:
         self._in_flight += 1
         try:
             await self._apply_rate_limit(call)
-            return as_lenient(call, await self._write(call))
+            return add_lenient_fields(call, await self._write(call))
         finally:
             self._in_flight -= 1
 
@@ -303,7 +308,7 @@ class Core:
         return await self._audited(call, self._writes.commit(call))
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
-        """Authorize and audit an operation that a gateway performs itself (see `Actions.allowed`)."""
+        """Authorize and audit an operation that a gateway performs itself (see `ActionRunner.allowed`)."""
         return self._actions.allowed(request, asks=asks)
 
     async def access(self, request: Request, *, before: Access | None = None) -> Access:
@@ -369,7 +374,7 @@ class Core:
             description="versioned secrets",
             random_bytes=self._runtime.random_bytes,
         )
-        begin(txn, ROOT, {"secret/": kv}, self._runtime.random_bytes)
+        initialize_namespace(txn, ROOT, {"secret/": kv}, self._runtime.random_bytes)
         audit.create_key(txn.view(audit.AUDIT_PREFIX), self._runtime.random_bytes)
         return await self.create_root_token(txn)
 
@@ -421,20 +426,20 @@ class Core:
         self._gate()  # withhold the responses if the node was sealed during the audit write
         return responses
 
-    def _new_batch(self, requests: Sequence[Request]) -> ReadsTogether:
+    def _new_batch(self, requests: Sequence[Request]) -> ReadBatch:
         begin = self._committer.transaction
-        return ReadsTogether(requests, self._admission, self._accept, begin, self._runtime.now, self._node_id)
+        return ReadBatch(requests, self._admission, self._accept, begin, self._runtime.now, self._node_id)
 
-    async def _read_batch(self, batch: ReadsTogether, deadline: Deadline) -> list[Response | HoldfastError]:
+    async def _read_batch(self, batch: ReadBatch, deadline: Deadline) -> list[Response | HoldfastError]:
         try:
             pending: Sequence[int] = range(len(batch.requests))
             if len(pending) > 1:  # a single read has already missed the response cache
                 await self._run_tier(batch, batch.serve_cached_responses, pending, deadline)
                 pending = [index for index in pending if batch.responses[index] is None]
-            for first in range(0, len(pending), AT_ONCE_MAX):
+            for first in range(0, len(pending), READS_PER_ITERATION_MAX):
                 if first:
                     await asyncio.sleep(0)  # yield to other tasks
-                indexes = pending[first : first + AT_ONCE_MAX]
+                indexes = pending[first : first + READS_PER_ITERATION_MAX]
                 await self._run_tier(batch, batch.serve_cached_decisions, indexes, deadline)
                 for index in indexes:
                     if batch.responses[index] is None:
@@ -445,7 +450,7 @@ class Core:
 
     async def _run_tier(
         self,
-        batch: ReadsTogether,
+        batch: ReadBatch,
         answer: Callable[[Sequence[int]], Coroutine[Any, Any, None]],
         indexes: Sequence[int],
         deadline: Deadline,
@@ -458,7 +463,7 @@ class Core:
             with contextlib.suppress(TimeoutError):
                 await deadline.within(answer(indexes), self._consensus.overdue, self._alarms)
 
-    async def _read_uncached(self, index: int, deadline: Deadline, batch: ReadsTogether) -> Response | HoldfastError:
+    async def _read_uncached(self, index: int, deadline: Deadline, batch: ReadBatch) -> Response | HoldfastError:
         """Evaluate one read and return its response or error. Its audit entries are written with those of the batch."""
         try:
             request = batch.requests[index]
@@ -474,7 +479,7 @@ class Core:
                 raise
             except _MustWrite:
                 call.begun = None  # do not reuse the read's transaction
-                return as_lenient(call, await self._write(call))
+                return add_lenient_fields(call, await self._write(call))
             except (AuditFailed, NotLeader):
                 raise  # nothing to audit: another node will decide, or auditing has failed
             except HoldfastError as error:
@@ -482,7 +487,7 @@ class Core:
                 raise
             audited = await call.trail.prehash(response)
             batch.record(index, call.trail, call.trail.lines_of_outcome(response=audited))
-            return as_lenient(call, response)
+            return add_lenient_fields(call, response)
         except Fatal:
             raise
         except HoldfastError as error:

@@ -22,7 +22,7 @@ from h2corn._server import TlsMaterial
 
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
-from holdfast.gateways.azure.requests import is_azures
+from holdfast.gateways.azure.requests import is_azure_path
 from holdfast.gateways.common.limits import (
     CONNECTIONS_MAX,
     HEAD_BYTES_MAX,
@@ -69,7 +69,7 @@ class Gateways:
         if scope["path"] == "/" and scope["method"] == "POST" and any(name == TARGET for name, _ in scope["headers"]):
             await self._aws(scope, receive, send)
             return
-        if is_azures(scope["path"]):
+        if is_azure_path(scope["path"]):
             await self._azure(scope, receive, send)
             return
         await _not_found(send, "http.response")

@@ -11,15 +11,15 @@ from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
-from holdfast.cluster.hsm.orders import HsmSettings
+from holdfast.cluster.hsm.messages import HsmSettings
 from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.common.durations import seconds
 from holdfast.common.proxy import Proxy
 from holdfast.core.plugin.helpers.sizes import size
-from holdfast.gateways.aws.names import AwsPlaces
-from holdfast.gateways.azure.places import AzurePlaces
+from holdfast.gateways.aws.names import AwsConfig
+from holdfast.gateways.azure.config import AzureConfig
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 
 # A throw-away cluster belongs to the chaos harness or to a drill. Only there may the node's user inspect its process
@@ -234,8 +234,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
     hsm: HsmSettings | None = None  # the HSM for non-exportable keys; see cluster/hsm/
-    azure: AzurePlaces = AzurePlaces()
-    aws: AwsPlaces = AwsPlaces()
+    azure: AzureConfig = AzureConfig()
+    aws: AwsConfig = AwsConfig()
 
 
 def outbound_proxy(config: NodeConfig) -> Proxy | None:

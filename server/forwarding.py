@@ -76,7 +76,7 @@ def decode_response(payload: bytes) -> Response:
     """Decode the response to a forwarded request."""
     try:
         return response_codec.decode(payload)
-    except response_codec.UnknownForm:
+    except response_codec.UnknownFormat:
         raise OutcomeUnknown("cannot decode a forwarded response; check that all nodes run the same version") from None
 
 

@@ -1,22 +1,50 @@
-"""One node: its parts (`parts.py`), what speaks to clients above them, and its life. The order of starting and
-stopping, and why, is in DESIGN.md."""
+"""The composition root: wires a node's components by hand, and starts and stops them.
+
+Constructing a node opens the stores and connects the components; nothing runs until `Node.start`. DESIGN.md explains
+the order of starting and stopping.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import structlog
 
 import holdfast
-from holdfast.cluster.raft.consensus import Role
+from holdfast.cluster.hsm.processes import Hsm
+from holdfast.cluster.leader_loop import LeaderLoop
+from holdfast.cluster.peer.network import PeerNetwork
+from holdfast.cluster.peer.tls import Kind, PeerTls
+from holdfast.cluster.raft.consensus import Consensus, Member, Role
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.cluster.snapshot.distribution import Distribution
+from holdfast.cluster.snapshot.restore import Restorer
+from holdfast.cluster.snapshot.save import SnapshotMaker
+from holdfast.cluster.snapshot.spool import Spool
+from holdfast.core.audit.engine import audit_mounts
+from holdfast.core.background.suspension import SuspensionDetector
+from holdfast.core.core import Core
+from holdfast.core.mounts.catalog import catalog_mounts
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.pipeline.node_operations import not_joined
+from holdfast.core.request import Request, Response
+from holdfast.core.watch import Watches
+from holdfast.engines.kv.changes import WatchedSecrets
 from holdfast.gateways.asgi import App
 from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
 from holdfast.gateways.azure.gateway import AzureGateway
-from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S
+from holdfast.gateways.common.health import HealthReport, state_of
+from holdfast.gateways.common.interceptor import Interceptor
+from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S, WATCHES_MAX
 from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.grpc import services
@@ -34,24 +62,382 @@ from holdfast.gateways.grpc.snapshot_service import SnapshotService
 from holdfast.gateways.grpc.sys_service import SysService
 from holdfast.gateways.listener import Gateways, Listener
 from holdfast.gateways.vault.gateway import VaultGateway
-from holdfast.proto.errors import HoldfastError
-from holdfast.server import plugins
+from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
+from holdfast.server import identity, plugins
+from holdfast.server.audit import Auditing
+from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_trust import ClientTrust
-from holdfast.server.config import ConfigError, NodeConfig, binds, parse_address
+from holdfast.server.config import (
+    ConfigError,
+    NodeConfig,
+    TlsFiles,
+    binds,
+    disk_reserve_bytes,
+    longest_ttl_s,
+    parse_address,
+    raft_timing,
+)
+from holdfast.server.disk import DiskWatch
+from holdfast.server.feature_level import FeatureLevelManager
+from holdfast.server.forwarding import PeerForwarder, serve_forwarded
+from holdfast.server.join.service import Joining
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.memory import overwrite_freed_memory_soon
-from holdfast.server.parts import Parts
+from holdfast.server.process import DataFolder
+from holdfast.server.replication.replicating import Replicating
+from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
+from holdfast.server.sealing import Sealing
+from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
+from holdfast.server.sys.join import Redemption
+from holdfast.server.sys.keys import KeyPaths
+from holdfast.server.sys.leadership import LeadershipPaths
+from holdfast.server.sys.metrics import ObservingPaths
+from holdfast.server.sys.providers import SealProviderPaths
+from holdfast.server.sys.raft import RaftPaths
+from holdfast.server.sys.seal import SealPaths
+from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.http import MetricsServer
+from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
+from holdfast.server.telemetry.loop_lag import LoopLagMonitor
+from holdfast.server.telemetry.metrics import Metrics, NodeState
+from holdfast.server.upkeep import Upkeep
+from holdfast.server.version_history import VersionHistory
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.rocksdb import RocksStore
+from holdfast.storage.rocksdb_home import RocksHome
+from holdfast.storage.transaction import Transaction
 
 log = structlog.stdlib.get_logger(__name__)
 
 
-class Node(Parts):
-    """A node of the cluster. Construct it inside a running event loop, `start` it, `stop` it once."""
+class Node:
+    """A node of the cluster. Construct it inside a running event loop, `start` it, and `stop` it once."""
 
     def __init__(self, config: NodeConfig, runtime: Runtime | None = None, *, config_file: Path | None = None) -> None:
-        super().__init__(config, runtime, config_file=config_file)
+        """config_file: the node.yaml that `config` came from.
+
+        Raises ConfigError when the data folder or a plug-in cannot be used, Fatal when what is stored is damaged."""
+        self._runtime = runtime = replace(runtime or Runtime(), on_fatal=self._on_fatal)
+        self._config = config
+        self._config_file = config_file
+        self._data_dir = Path(config.data_dir)
+        memory = self._data_dir / "refused-hsm-pin.json"
+        self._hsm = None if config.hsm is None else Hsm(config.hsm, memory=memory)
+        self._plugins = plugins.load(config.plugins, self._hsm)
+        self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
+        """Resolved when the node must stop at once (law 7)."""
+
+        self._open_data_folder()
+        self._connect_peers()
+        self._join_consensus()
+        self._plan_leader_work()
+        self._open_audit()
+        self._guard_keys()
+        self._prepare_snapshots()
+        self._make_leader_loops()
+        self._serve_requests()
         self._wire_gateways()
+
+    def _open_data_folder(self) -> None:
+        """The data folder, locked, and the stores in it."""
+        config = self._config
+        self._held = ExitStack()
+        with ExitStack() as undo:
+            undo.callback(self._held.close)
+            self._folder = self._held.enter_context(DataFolder(self._data_dir))
+            identity.claim(
+                self._data_dir,
+                node_id=config.node_id,
+                cluster_name=config.cluster_name,
+                throwaway=config.chaos.throwaway,
+            )
+            self._journal = RocksStore.open(self._data_dir / "journal")
+            self._held.callback(self._journal.close)
+            self._home = RocksHome.open(self._data_dir / "state")
+            self._held.callback(self._home.close)
+            undo.pop_all()
+
+    def _connect_peers(self) -> None:
+        """The metrics that the other parts write to, the certificates, and the network between nodes."""
+        config, runtime = self._config, self._runtime
+        self._metrics = Metrics(version=holdfast.__version__)
+        self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime)
+        self._certificates = Certificates(config, runtime=runtime)
+        self._metrics.add_collector(self._certificates)
+        self._network = PeerNetwork(
+            node_id=config.node_id,
+            bind=config.cluster.bind,
+            tls=_peer_tls(config.cluster.tls),
+            allow=self._accepts,
+            lineage=lambda: self._raft.lineage,
+            judge=lambda peer, lineage: self._raft.judge(peer, lineage),
+        )
+        self._certificates.on_reload(self._network.reload_certificates)
+
+    def _join_consensus(self) -> None:
+        """The log and its replicated state, and the seal over it."""
+        config, runtime = self._config, self._runtime
+        self._raft = RaftNode(
+            member=Member(
+                node_id=config.node_id,
+                cluster_address=config.cluster.advertise,
+                api_address=config.api.advertise,
+            ),
+            initial_members=_members(config),
+            journal_store=self._journal,
+            state=self._home,
+            links=self._network,
+            runtime=runtime,
+            on_left_behind=lambda lineage: identity.leave_behind(self._data_dir, lineage),
+            limits=config.raft.limits,
+            timing=raft_timing(config),
+        )
+        proposing = MeasuredConsensus(self._raft, self._metrics, runtime)
+        self._consensus: Consensus = proposing
+        self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
+        self._replication = Replicating(
+            config, self._raft, self._network, proposing, self._barrier, self._metrics, runtime
+        )
+        self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
+
+    def _plan_leader_work(self) -> None:
+        """What this node does by itself while it leads."""
+        self._upkeep = Upkeep(
+            self._plugins,
+            consensus=self._consensus,
+            barrier=self._barrier,
+            replication=self._replication,
+            revocations_per_s=self._config.leases.revocations_per_s,
+            metrics=self._metrics,
+            runtime=self._runtime,
+        )
+
+    def _open_audit(self) -> None:
+        """The audit devices, and the disks that they and the data folder are on."""
+        config, runtime = self._config, self._runtime
+        self._auditing = Auditing(
+            node_id=config.node_id,
+            consensus=self._consensus,
+            barrier=self._barrier,
+            metrics=self._metrics,
+            runtime=runtime,
+            calls=self._network,
+        )
+        self._disk = DiskWatch(
+            self._folder,
+            disk_reserve_bytes(config),
+            node_id=config.node_id,
+            folders=self._auditing.devices.folders,
+            consensus=self._consensus,
+        )
+        self._metrics.watch_disk(lambda: self._disk.room_bytes)
+
+    def _guard_keys(self) -> None:
+        """Who may have the root key, and when it is dropped and asked for."""
+        config, runtime = self._config, self._runtime
+        self._joining = Joining(config, consensus=self._consensus, barrier=self._barrier, runtime=runtime)
+        self._sealing = Sealing(
+            config.seal,
+            node_id=config.node_id,
+            seal=self._seal,
+            consensus=self._consensus,
+            calls=self._network,
+            metrics=self._metrics,
+            config_file=self._config_file,
+            memory=self._data_dir / "refused-credentials.json",
+            event=self._auditing.event,
+            trusts=self._joining.trusts,
+            runtime=runtime,
+        )
+
+    def _prepare_snapshots(self) -> None:
+        """Snapshots: made, restored, and taken by the clock."""
+        config, runtime = self._config, self._runtime
+        self._snapshots = SnapshotMaker(
+            self._raft, node_id=config.node_id, version=holdfast.__version__, runtime=runtime
+        )
+        self._distribution = Distribution(
+            self._raft, self._network, Spool(self._data_dir / "restore"), node_id=config.node_id, runtime=runtime
+        )
+        self._restorer = Restorer(self._raft, self._consensus, self._seal, self._distribution, node_id=config.node_id)
+        self._schedule: SnapshotSchedule | None = None
+        if config.snapshots is not None:
+            self._schedule = SnapshotSchedule(
+                config.snapshots,
+                target_of(config.snapshots),
+                folder=self._data_dir / "backup",
+                maker=self._snapshots,
+                consensus=self._consensus,
+                seal=self._seal,
+                metrics=self._metrics,
+                check_room=self._disk.check_here,
+                runtime=runtime,
+            )
+
+    def _make_leader_loops(self) -> None:
+        """The loops of what was planned. They run from `start` on."""
+        runtime = self._runtime
+        self._leader_loop = loop = partial(LeaderLoop, runtime=runtime, on_failure=self._metrics.leader_work_failed)
+        self._versions = VersionHistory(holdfast.__version__, self._consensus, self._barrier, runtime)
+        self._suspension = SuspensionDetector(runtime.monotonic)
+        self._loops = [
+            loop("standstill", self._suspension.step),
+            loop("disk", self._disk.step),
+            loop("certificates", self._certificates.step),
+            loop("versions", self._replication.unless_secondary(self._versions.step)),
+            loop("feature level", self._feature_level.step),
+            *self._upkeep.loops(loop),
+        ]
+        if self._schedule is not None:
+            self._loops.append(loop("snapshots", self._schedule.step))
+
+    def _serve_requests(self) -> None:
+        """The one path of all requests, and the watches beside it."""
+        config, runtime = self._config, self._runtime
+        self._core = Core(
+            node_id=config.node_id,
+            consensus=self._consensus,
+            barrier=self._barrier,
+            engines=plugins.served(self._plugins, "secret"),
+            methods=plugins.served(self._plugins, "auth"),
+            forwarder=PeerForwarder(self._network, self._metrics),
+            audit=self._auditing.devices,
+            system=[
+                *audit_mounts(self._auditing.devices),
+                *catalog_mounts(self._plugins, sorted(self._auditing.devices.types)),
+                *self._joining.mounts,
+                *self._operator_mounts(),
+            ],
+            runtime=runtime,
+            rate_limiter=rate_limiter(self._metrics, runtime),
+            lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
+            check_room=self._disk.check,
+            check_side_effects=self._replication.fence.check_side_effects,
+            waited_s=self._suspension.waited_s,
+            longest_ttl_s=longest_ttl_s(config),
+            network=network_guard(self._metrics, self._auditing.event, runtime),
+        )
+        self._watches = Watches(
+            self._consensus,
+            watches_max=WATCHES_MAX,
+            access=self._core.access,
+            subject=WatchedSecrets(),
+            barrier=self._barrier,
+            runtime=runtime,
+        )
+        self._replication.govern(self._core, self._watches)
+        self._handle = self._core.handle
+        self._loop_lag = LoopLagMonitor(
+            on_lag=self._metrics.loop_lag,
+            on_stall=self._metrics.loop_stalled,
+            route=self._core.inspector.route,
+            clock=runtime.monotonic,
+        )
+        serve_forwarded(self._network, self._handle_forwarded, self._on_fatal)
+        self._raft.on_replaced(self._state_replaced)
+        self._metrics.watch(self._state)
+
+    def _handle_forwarded(self, request: Request) -> Awaitable[Response]:
+        self._loop_lag.note_request()
+        return self._handle(request)
+
+    def _operator_mounts(self) -> Sequence[SystemMount]:
+        """What operators do to this node and to its cluster, as paths of `sys/`."""
+        consensus, runtime = self._consensus, self._runtime
+        return [
+            *SealPaths(
+                version=holdfast.__version__,
+                consensus=consensus,
+                seal=self._seal,
+                unseal_members=self._sealing.unseal_members,
+                seal_providers=lambda: self._sealing.providers.statuses,
+                on_quorum_return=self._config.seal.on_quorum_return,
+                bootstrap=self._bootstrap,
+                health=self._health,
+                reminder=self._feature_level.reminder,
+                runtime=runtime,
+            ).mounts(),
+            *KeyPaths(
+                consensus=consensus,
+                seal=self._seal,
+                make_token=lambda txn: self._core.create_root_token(txn),
+                recover=self._sealing.recover_root_key,
+                root_rotation=self._sealing.root_rotation,
+                event=self._auditing.event,
+                runtime=runtime,
+            ).mounts(),
+            *SealProviderPaths(
+                self._config.node_id,
+                consensus=consensus,
+                calls=self._network,
+                wraps=self._sealing.wraps,
+                keeper=self._sealing.providers,
+                runtime=runtime,
+            ).mounts(),
+            *RaftPaths(consensus, self._raft, admitted=self._joining.admitted, runtime=runtime).mounts(),
+            *LeadershipPaths(consensus, folder=Path(self._config.data_dir), runtime=runtime).mounts(),
+            *SnapshotPaths(self._restorer, self._schedule).mounts(),
+            *ObservingPaths(self._config, self._metrics, runtime, lambda: self._interceptor.under_way()).mounts(),
+            *self._versions.mounts(),
+            *self._feature_level.mounts(),
+            *self._replication.mounts(self._seal, self._auditing.event),
+            *Redemption(consensus, lambda asked: self._core.serve_unauthenticated(asked), runtime=runtime).mounts(),
+        ]
+
+    def _on_fatal(self, error: Fatal) -> None:
+        if not self.fatal.done():
+            self.fatal.set_result(error)
+
+    def _accepts(self, _node_id: str, kind: Kind) -> bool:
+        """A node without contact with a leader (it joins, or the members changed while it was away) listens to Raft
+        messages of every node that the cluster CA vouches for: one of them may lead. Calls are for members alone."""
+        return kind is Kind.RAFT and self._raft.accepts_unknown_peers()
+
+    def _barrier(self) -> Barrier:
+        """The open barrier. Raises Uninitialized or Sealed."""
+        try:
+            return self._sealing.barrier
+        except Uninitialized:
+            if not self._raft.status().peers:
+                raise not_joined() from None
+            raise
+
+    async def _bootstrap(self, txn: Transaction) -> str:
+        self._joining.bootstrap(txn)
+        return await self._core.bootstrap(txn)
+
+    def _state(self) -> NodeState:
+        self._sealing.check()
+        return NodeState(
+            consensus=self._consensus.status(),
+            initialized=self._seal.initialized,
+            sealed=self._seal.sealed,
+            in_flight=self._interceptor.in_flight,
+            watches=len(self._watches),
+        )
+
+    def _health(self) -> HealthReport:
+        self._sealing.check()
+        return HealthReport(
+            state=state_of(
+                self._consensus,
+                initialized=self._seal.initialized,
+                sealed=self._seal.sealed,
+                secondary=self._replication.standings.closed,
+            ),
+            node_id=self._config.node_id,
+            version=holdfast.__version__,
+            leader_id=self._consensus.leader_id(),
+            dr_mode=self._replication.standings.role(Mode.DR),
+            performance_mode=self._replication.standings.role(Mode.PERFORMANCE),
+        )
+
+    def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
+        """A restore, or a member's snapshot: nothing that was read before counts, nor do keys that were replaced."""
+        self._core.forget()
+        self._watches.disturbed()
+        if keys_replaced:
+            self._seal.seal("a snapshot with other keys was restored: unseal with the shares that belong to it")
 
     def _wire_gateways(self) -> None:
         """What speaks to clients, over the layers below, and the health and metrics that describe them."""
@@ -263,3 +649,14 @@ async def _bound(field: str, start: Callable[[], Awaitable[None]]) -> None:
         await start()
     except OSError as error:
         raise ConfigError(f"{field}: cannot be bound: {error.strerror or error}") from error
+
+
+def _peer_tls(tls: TlsFiles) -> PeerTls:
+    return PeerTls(cert_file=Path(tls.cert_file), key_file=Path(tls.key_file), ca_file=Path(tls.ca_file))
+
+
+def _members(config: NodeConfig) -> tuple[Member, ...]:
+    return tuple(
+        Member(node_id=m.node_id, cluster_address=m.cluster_address, api_address=m.api_address)
+        for m in config.cluster.initial_members
+    )

@@ -15,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 
 from holdfast.server.config import ConfigError
-from holdfast.storage.folder import Held
+from holdfast.storage.folder import DirectoryIdentity
 
 _PR_SET_DUMPABLE = 4  # linux/prctl.h
 
@@ -93,7 +93,7 @@ class DataFolder:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._lock: int | None = None
-        self._held: Held | None = None
+        self._held: DirectoryIdentity | None = None
 
     def __enter__(self) -> DataFolder:
         try:
@@ -101,7 +101,7 @@ class DataFolder:
             self.path.chmod(0o700)
             self._lock = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            self._held = Held(self.path / "lock", self._lock)
+            self._held = DirectoryIdentity(self.path / "lock", self._lock)
         except BlockingIOError:
             self._release()
             raise ConfigError(f"data_dir: {self.path} is in use by another holdfastd; stop that one first") from None

@@ -11,7 +11,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_manager import KeyManager
 from holdfast.cluster.seal.key_receiver import KeyReceiver
-from holdfast.cluster.seal.key_sender import KeySender, Result
+from holdfast.cluster.seal.key_sender import KeySender, UnsealResult
 from holdfast.cluster.seal.providers.contract import ProviderError
 from holdfast.cluster.seal.providers.manager import ProviderManager
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
@@ -157,6 +157,6 @@ class Sealing:
         except ProviderError as error:
             raise FailedPrecondition(f"the seal provider cannot decrypt the root key: {error.message}") from None
 
-    async def unseal_members(self) -> Sequence[Result]:
+    async def unseal_members(self) -> Sequence[UnsealResult]:
         """Send the root key to the other members, and return the result for each."""
         return await self._giver.unseal_members()

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from holdfast.common.hcl import Body, Lines, Misplaced, Value, parse
+from holdfast.common.hcl import Body, HclError, Lines, Value, parse
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.config import ELECTION_TIMEOUT_S_MAX, GRACE_ELECTION_TIMEOUTS, SealSettings
 
@@ -122,7 +122,7 @@ def document(text: str) -> dict[str, Any]:
     """Return the equivalent node.yaml document. Raises Unusable."""
     try:
         body = parse(text)
-    except Misplaced as misplaced:
+    except HclError as misplaced:
         line, column = Lines(text).place(misplaced.at)
         raise Unusable(f"line {line}, column {column}: {misplaced.what}") from None
     except InvalidArgument:

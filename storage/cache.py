@@ -49,7 +49,7 @@ class CachedValue:
         self.watches = watches
 
     @property
-    def stands(self) -> bool:
+    def is_valid(self) -> bool:
         """Whether none of the records has changed."""
         for watch in self.watches:  # noqa: SIM110 - asked several times a request, and a generator costs thrice as much
             if watch.changed:
@@ -113,7 +113,7 @@ class RecordCache:
         cached = self._values.get(name)
         if cached is None or cached.stood_at == self.applies:
             return cached
-        if cached.stands:
+        if cached.is_valid:
             cached.stood_at = self.applies
             return cached
         del self._values[name]
@@ -121,7 +121,7 @@ class RecordCache:
 
     def keep(self, name: Hashable, kept: CachedValue) -> None:
         """Cache a value if it is still valid. An invalid one would never be found, and would survive sealing."""
-        if not kept.stands:
+        if not kept.is_valid:
             return
         if len(self._values) >= self._values_max:
             self._values.popitem(last=False)

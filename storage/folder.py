@@ -47,7 +47,7 @@ def prepare(path: Path) -> tuple[bool, BinaryIO]:
         raise StorageFailed(f"the data directory {path} cannot be used: {error.strerror}") from error
 
 
-class Held:
+class DirectoryIdentity:
     """Identifies a directory in use by an open file in it, whose inode number cannot be reused while it is open."""
 
     def __init__(self, path: Path, file: BinaryIO | int) -> None:

@@ -75,7 +75,7 @@ class RocksStore:
         self._database = database
         self._lock = lock
         self._path = path
-        self._held = folder.Held(path / folder.MARK, lock)
+        self._held = folder.DirectoryIdentity(path / folder.MARK, lock)
         self._scans: weakref.WeakSet[_Scan] = weakref.WeakSet()
         self._closed = False
         self._sync_failed = False

@@ -110,23 +110,23 @@ class Transaction:
         return known[1]
 
     async def cached(
-        self, name: Hashable, work_out: Callable[[Transaction], Awaitable[T]], *, bytes_max: int | None = None
+        self, name: Hashable, compute: Callable[[Transaction], Awaitable[T]], *, bytes_max: int | None = None
     ) -> T:
-        """Return the result of `work_out`, cached under `name` until a record that it read changes.
+        """Return the result of `compute`, cached under `name` until a record that it read changes.
 
-        `work_out` must depend only on the records that it reads through the transaction it is given, and must not list
+        `compute` must depend only on the records that it reads through the transaction it is given, and must not list
         or write. Exceptions are not cached. The records count as read by this transaction; if this transaction has
         written one of them, the value is recomputed.
 
         bytes_max: the value is not cached if its records together are larger.
         """
         if self._cache is None:
-            return await work_out(self)
+            return await compute(self)
         kept = self._cache.find(name)
         if kept is None:
             part = _WatchingTransaction(self._reader, self._barrier, self._cache)
             try:
-                kept = CachedValue(await work_out(part), part.watches)
+                kept = CachedValue(await compute(part), part.watches)
                 if bytes_max is None or part.bytes_read <= bytes_max:
                     self._cache.keep(name, kept)
             except BaseException as error:
@@ -135,7 +135,7 @@ class Transaction:
                     self._rely_on(kept)
                     raise
         if self._has_written(kept):
-            return await work_out(self)
+            return await compute(self)
         self._rely_on(kept)
         value: T = kept.value
         return value
@@ -160,8 +160,9 @@ class Transaction:
         value: T = kept.value
         return value
 
-    async def look(self, at: Awaitable[T]) -> T:
-        """Await an uncached read that is repeated on every cache hit, and so does not prevent caching with `keep`."""
+    async def read_uncached(self, at: Awaitable[T]) -> T:
+        """Await an uncached read that is repeated on every cache hit, and so does not prevent caching with
+        `cache_put`."""
         before = set(self._read)
         found = await at
         self._looked_at |= self._read.keys() - before
@@ -176,10 +177,10 @@ class Transaction:
         del self._relied_on[relied_on:]
         return result
 
-    def keep(self, name: Hashable, value: Any) -> None:
-        """Cache a value computed from all reads so far, for `kept` to return until one of those records changes.
+    def cache_put(self, name: Hashable, value: Any) -> None:
+        """Cache a value computed from all reads so far, for `cache_get` to return until one of those records changes.
 
-        Nothing is cached after a write, or after an uncached (and so unwatched) read outside `look`.
+        Nothing is cached after a write, or after an uncached (and so unwatched) read outside `read_uncached`.
         """
         if self._cache is not None and self._read.keys() <= self._looked_at and not self._written:
             watches = {id(watch): watch for kept in self._relied_on for watch in kept.watches}
@@ -190,14 +191,14 @@ class Transaction:
         """The number of cached values that this transaction has used."""
         return len(self._relied_on)
 
-    def keep_result(self, name: Hashable, value: Any, since: int) -> None:
+    def cache_put_result(self, name: Hashable, value: Any, since: int) -> None:
         """Cache a value that depends only on the cached values used after the first `since`."""
         if self._cache is not None and not self._written:
             watches = tuple(watch for kept in self._relied_on[since:] for watch in kept.watches)
             self._cache.keep(name, CachedValue(value, watches))
 
-    def kept(self, name: Hashable) -> Any:
-        """Return the value that `keep` cached under a name, or None if it is missing or invalid.
+    def cache_get(self, name: Hashable) -> Any:
+        """Return the value that `cache_put` cached under a name, or None if it is missing or invalid.
 
         The records that it was computed from count as read by this transaction.
         """
@@ -290,7 +291,7 @@ class Transaction:
         """
         if self.undisturbed:
             return True
-        if not all(kept.stands for kept in self._relied_on):
+        if not all(kept.is_valid for kept in self._relied_on):
             return False
         for key, (revision, _) in self._read.items():
             record = await self._reader.get(key)

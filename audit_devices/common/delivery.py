@@ -52,7 +52,7 @@ def shortened(entry: bytes) -> bytes:
     return msgspec.json.encode(members)
 
 
-class Refused(Exception):
+class BatchRejected(Exception):
     """The receiver rejected a batch. Later batches are not affected."""
 
 
@@ -181,7 +181,7 @@ class Sender:
         try:
             await self._settle_before()
             await self._send(batch)
-        except Refused as refusal:
+        except BatchRejected as refusal:
             await self._one_by_one(batch, refusal)
         except (OSError, TimeoutError, HoldfastError) as error:
             _end(batch, error)
@@ -191,7 +191,7 @@ class Sender:
         else:
             _end(batch, None)
 
-    async def _one_by_one(self, batch: list[_Entry], refusal: Refused) -> None:
+    async def _one_by_one(self, batch: list[_Entry], refusal: BatchRejected) -> None:
         """Resend a rejected batch entry by entry, so that one bad entry does not fail the others."""
         if len(batch) == 1:
             _end(batch, FailedPrecondition(f"the receiver rejected the entry: {refusal}"))
@@ -208,7 +208,7 @@ class Sender:
             self._unsettled.append(line)
         try:
             await self._settle()
-        except Refused:
+        except BatchRejected:
             self._unsettled.clear()
             self._chain.seq, self._chain.prev = before
             raise
@@ -222,7 +222,7 @@ class Sender:
         """
         try:
             await self._settle()
-        except Refused:
+        except BatchRejected:
             self._unsettled.clear()
             self._chain.begin_anew()
 

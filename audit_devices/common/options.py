@@ -36,7 +36,7 @@ def host_and_port(address: str, field: str) -> tuple[str, int]:
     return plain, int(port)
 
 
-def trusting(ca_file: str) -> ssl.SSLContext:
+def tls_context(ca_file: str) -> ssl.SSLContext:
     """Return a TLS context that trusts the CAs in a file, or else the system's. Raises FailedPrecondition."""
     try:
         context = client_context(cafile=ca_file or None)

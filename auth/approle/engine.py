@@ -27,7 +27,7 @@ from holdfast.auth.approle.records import (
 from holdfast.auth.approle.roles import role_paths
 from holdfast.auth.approle.secret_ids import secret_id_paths
 from holdfast.auth.approle.tidy import tidy
-from holdfast.auth.common.rejections import Refused, logs_in
+from holdfast.auth.common.rejections import LoginRejected, login_handler
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, StorageView, Text
 from holdfast.core.plugin.forms import common, contained
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -50,7 +50,7 @@ class ApproleMethod:
     type = "approle"
 
     def paths(self) -> Sequence[PathSpec]:
-        login = OperationSpec(logs_in(_REFUSED, _login), "Log in and receive a token.", _LOGIN, in_turn=_meets)
+        login = OperationSpec(login_handler(_REFUSED, _login), "Log in and receive a token.", _LOGIN, in_turn=_meets)
         return (  # matched in this order
             PathSpec(
                 "login", {Operation.UPDATE: login}, "Log in with a role ID and a secret ID.", unauthenticated=True
@@ -80,7 +80,7 @@ async def _meets(ctx: HandlerContext, view: StorageView) -> str:
     conflict."""
     try:
         role, _, hashed, secret = await _given(ctx, view)
-    except Refused:
+    except LoginRejected:
         return ""
     return secret_path(role.uuid, hashed) if secret is not None and secret.uses_left else ""
 
@@ -100,7 +100,7 @@ async def _given(ctx: HandlerContext, view: StorageView) -> _Given:
         if (found := await role_with(view, hashed.role_id(role_id))) is not None:
             break
     else:
-        raise Refused("no role has this role ID")
+        raise LoginRejected("no role has this role ID")
     name, role = found
     for secret_id in _as_typed(ctx.data["secret_id"]) if role.bind_secret_id else ():
         its_hash = hashed.secret_id(secret_id)
@@ -119,20 +119,20 @@ def _as_typed(text: str) -> Iterator[str]:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     role, name, hashed, secret = await _given(ctx, view)
     if not contained(ctx.remote_address, role.secret_id_bound_cidrs):
-        raise Refused("the client's address is not in secret_id_bound_cidrs")
+        raise LoginRejected("the client's address is not in secret_id_bound_cidrs")
     metadata = known = {"role_name": name}
     cidrs = role.params.token_bound_cidrs
     if not contained(ctx.remote_address, cidrs):
-        raise Refused("the client's address is not in token_bound_cidrs")
+        raise LoginRejected("the client's address is not in token_bound_cidrs")
     if role.bind_secret_id:
         if secret is None or secret.ended(ctx.now):
-            raise Refused("the secret ID does not exist or has expired")
+            raise LoginRejected("the secret ID does not exist or has expired")
         if not contained(ctx.remote_address, secret.cidrs):
-            raise Refused("the client's address is not in the secret ID's cidr_list")
+            raise LoginRejected("the client's address is not in the secret ID's cidr_list")
         await _use(ctx, view, role, hashed, secret)
         metadata = {**secret.metadata, **known}
         if not contained(ctx.remote_address, secret.token_cidrs):
-            raise Refused("the client's address is not in the secret ID's token_bound_cidrs")
+            raise LoginRejected("the client's address is not in the secret ID's token_bound_cidrs")
         cidrs = common(cidrs, secret.token_cidrs) or ()  # the role's CIDRs may have been narrowed since
     return role.params.login(role.role_id, metadata=metadata, alias_metadata=known, bound_cidrs=cidrs)
 

@@ -18,7 +18,7 @@ from holdfast.auth.approle.records import (
     remove,
     role_name,
 )
-from holdfast.auth.common.records import Made, Records
+from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -141,7 +141,7 @@ def _shown(role: Role) -> dict[str, Any]:
 
 
 class _Roles(Records[Role]):
-    async def made(self, ctx: HandlerContext, view: StorageView, before: Role | None) -> Made[Role]:
+    async def made(self, ctx: HandlerContext, view: StorageView, before: Role | None) -> RecordWithWarnings[Role]:
         role, name = before, role_name(ctx)
         if role is None:
             role = Role(uuid=ctx.random_bytes(16).hex(), role_id=ctx.data["role_id"] or _drawn(ctx))

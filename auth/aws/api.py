@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.auth.aws import principals
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import Unavailable
 
@@ -60,7 +60,7 @@ def instance(access: Access, instance_id: str) -> Instance:
             for one in group["Instances"]
         ]
         if len(found) != 1 or found[0][1]["State"]["Name"] != "running":
-            raise Refused("the instance is not running")
+            raise LoginRejected("the instance is not running")
         account, one = found[0]
         profile = one.get("IamInstanceProfile") or {}
         vpc, subnet = one.get("VpcId", ""), one.get("SubnetId", "")
@@ -93,7 +93,7 @@ def principal(access: Access, who: principals.Name) -> tuple[str, str]:
 
     arn, unique_id = _asked(access, find, f"the {who.kind} does not exist in IAM")
     if principals.parse(arn).canonical != who.canonical:  # IAM looks up names in the account of the credentials
-        raise Refused(
+        raise LoginRejected(
             f"the principal belongs to account {who.account}, but access_key to another account: see config/sts"
         )
     return arn, unique_id
@@ -105,7 +105,7 @@ def _asked(access: Access, find: Callable[[Any], T], unknown: str) -> T:
         return find(client)
     except errors.ClientError as error:
         if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 404):
-            raise Refused(unknown) from None
+            raise LoginRejected(unknown) from None
         code = str(error.response.get("Error", {}).get("Code", ""))
         said = code if re.fullmatch(r"[A-Za-z.]{1,64}", code) else "unknown error"
         raise Unavailable(

@@ -13,8 +13,8 @@ from cryptography import x509
 
 from holdfast.auth.aws.api import Access
 from holdfast.auth.common.http_client import check_url
-from holdfast.auth.common.records import Made, Records
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.records import Records, RecordWithWarnings
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
@@ -99,7 +99,7 @@ class Client(Redacted, frozen=True, kw_only=True):
         name = "endpoint" if service == "ec2" else "iam_endpoint"
         where = getattr(self, name)
         if not (where and self.access_key and self.secret_key):
-            raise Refused(
+            raise LoginRejected(
                 f"access to {service.upper()} is not configured: write {name}, access_key and secret_key to"
                 " config/client"
             )
@@ -217,7 +217,7 @@ async def access(view: StorageView, service: str, account: str, region: str = ""
     if other is None:
         return own
     if not config.sts_endpoint:
-        raise Refused("the account's role in config/sts cannot be assumed: write sts_endpoint to config/client")
+        raise LoginRejected("the account's role in config/sts cannot be assumed: write sts_endpoint to config/client")
     return msgspec.structs.replace(own, assumed=(other.sts_role, other.external_id, config.sts_endpoint))
 
 
@@ -227,7 +227,7 @@ class _Certificates(Records[Certificate]):
         ctx: HandlerContext,
         view: StorageView,  # noqa: ARG002
         before: Certificate | None,  # noqa: ARG002
-    ) -> Made[Certificate]:
+    ) -> RecordWithWarnings[Certificate]:
         pem = ctx.data["aws_public_cert"]
         try:
             if "-----BEGIN" not in pem:
@@ -244,7 +244,7 @@ class _Certificates(Records[Certificate]):
 
 
 class _Accounts(Records[Account]):
-    async def made(self, ctx: HandlerContext, view: StorageView, before: Account | None) -> Made[Account]:  # noqa: ARG002
+    async def made(self, ctx: HandlerContext, view: StorageView, before: Account | None) -> RecordWithWarnings[Account]:  # noqa: ARG002
         if f"::{ctx.fields['name']}:role/" not in ctx.data["sts_role"]:
             raise InvalidArgument("sts_role must be the ARN of a role in this account", field="sts_role")
         return Account(**ctx.data), ()

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, padding, rsa
 
 from holdfast.auth.aws import signed_message
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 
 
 class Document(msgspec.Struct, frozen=True, rename="camel"):
@@ -30,7 +30,7 @@ class Document(msgspec.Struct, frozen=True, rename="camel"):
 def verified(data: Mapping[str, Any], certificates: Sequence[str]) -> Document:
     """Verify the document in a login's parameters against AWS's PEM certificates, and return it. Raises Refused."""
     if not certificates:
-        raise Refused("no AWS certificates are configured: write those of your regions to config/certificate")
+        raise LoginRejected("no AWS certificates are configured: write those of your regions to config/certificate")
     try:
         if data["pkcs7"]:
             shown = signed_message.read(_decoded(data["pkcs7"]))
@@ -38,13 +38,13 @@ def verified(data: Mapping[str, Any], certificates: Sequence[str]) -> Document:
             said = _decoded(data["identity"])
             shown = signed_message.Signed(said, said, _decoded(data["signature"]), hashes.SHA256())
     except ValueError as error:
-        raise Refused(f"the identity document or its signature is malformed: {error}") from None
+        raise LoginRejected(f"the identity document or its signature is malformed: {error}") from None
     if not any(_has_signed(pem, shown) for pem in certificates):
-        raise Refused("no certificate in config/certificate verifies the identity document")
+        raise LoginRejected("no certificate in config/certificate verifies the identity document")
     try:
         found = msgspec.convert(json.loads(shown.content), Document)
     except (ValueError, RecursionError, msgspec.ValidationError):
-        raise Refused("the identity document is malformed") from None
+        raise LoginRejected("the identity document is malformed") from None
     return found
 
 

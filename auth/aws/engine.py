@@ -15,7 +15,7 @@ import msgspec
 from holdfast.auth.aws import api, configuration, documents, instances, principals, role_tags, signed_request
 from holdfast.auth.aws.configuration import CLIENT, IDENTITY
 from holdfast.auth.aws.role import ROLE, Role, check_role, whole
-from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.core.plugin import (
     Field,
@@ -110,7 +110,7 @@ class AwsMethod:
                 with suppress(Unavailable):  # an outage must not end tokens
                     tag = (await _running(ctx, view, role, *where)).tags.get(role.role_tag, "")
                 role = await role_tags.narrowed(view, role, metadata["instance_id"], tag)
-        except Refused:
+        except LoginRejected:
             return None
         return role.params.login("", metadata=metadata)
 
@@ -137,7 +137,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 async def _role(ctx: HandlerContext, view: StorageView, name: str, kind: str) -> Role:
     role = await _ROLES.admitting(ctx, view, name)
     if role.auth_type != kind:
-        raise Refused(f"the role's auth_type is not {kind}")
+        raise LoginRejected(f"the role's auth_type is not {kind}")
     return role
 
 
@@ -156,7 +156,7 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
         signed_request.caller_identity, config.sts_endpoint, request
     )
     if found is None:
-        raise Refused("STS rejected the signature")
+        raise LoginRejected("STS rejected the signature")
     who = principals.parse(found.arn)
     name = name or who.name.lower()
     role, arn = await _role(ctx, view, name, "iam"), found.arn
@@ -245,7 +245,7 @@ async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
     data = {"tag_key": role.role_tag, "tag_value": tag.value(role.tag_key, ctx.random_bytes(8))}
     try:
         await role_tags.narrowed(view, role, tag.instance_id, data["tag_value"])
-    except Refused as refused:
+    except LoginRejected as refused:
         return Response(data=data, warnings=(f"no instance can log in with this tag: {refused}",))
     return Response(data=data)
 
@@ -255,20 +255,20 @@ async def _running(
 ) -> api.Instance:
     """Look up a running instance in EC2 and check it against the account and the role. Raises Refused."""
     if not instance_id.startswith("i-"):
-        raise Refused("the identity is not an EC2 instance")
+        raise LoginRejected("the identity is not an EC2 instance")
     ec2 = await configuration.access(view, "ec2", account, region)
     found: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
     if found.account != account:  # the caller chooses the session name when it assumes a role
-        raise Refused(f"the instance belongs to account {found.account}, but the caller to account {account}")
+        raise LoginRejected(f"the instance belongs to account {found.account}, but the caller to account {account}")
     said = {"instance_id": found.id, "ami_id": found.image, "vpc_id": found.vpc, "subnet_id": found.subnet}
     _check_bound(role, said, ("bound_ec2_instance_id", "bound_ami_id", "bound_vpc_id", "bound_subnet_id"))
     if role.bound_iam_instance_profile_arn and not principals.bound(found.profile, role.bound_iam_instance_profile_arn):
-        raise Refused("the instance does not match bound_iam_instance_profile_arn")
+        raise LoginRejected("the instance does not match bound_iam_instance_profile_arn")
     if role.bound_iam_role_arn:
         iam = await configuration.access(view, "iam", account)
         arn = await ctx.compute(api.role_of, iam, found.profile) if found.profile else ""
         if not principals.bound(arn, role.bound_iam_role_arn):
-            raise Refused("the instance does not match bound_iam_role_arn")
+            raise LoginRejected("the instance does not match bound_iam_role_arn")
     return found
 
 
@@ -280,14 +280,14 @@ def _check_principal(role: Role, arn: str, user_id: str) -> None:
     if role.resolve_aws_unique_ids:  # the name may have been reused by another principal
         patterns = tuple(one for one in patterns if one.endswith("*"))
     if not principals.bound(arn, patterns) and not principals.bound(principals.parse(arn).canonical, whole(patterns)):
-        raise Refused("the principal does not match bound_iam_principal_arn")
+        raise LoginRejected("the principal does not match bound_iam_principal_arn")
 
 
 def _check_bound(role: Role, said: Mapping[str, str], members: Sequence[str]) -> None:
     for member in members:
         allowed, value = getattr(role, member), said.get(_SAID_AS.get(member, member.removeprefix("bound_")))
         if allowed and value not in allowed:
-            raise Refused(f"the identity does not match {member}")
+            raise LoginRejected(f"the identity does not match {member}")
 
 
 _SAID_AS = {"bound_ec2_instance_id": "instance_id"}
@@ -302,7 +302,7 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
             try:
                 access = await configuration.access(view, "iam", who.account)
                 found.append((await ctx.compute(api.principal, access, who))[1])
-            except Refused as refused:
+            except LoginRejected as refused:
                 raise InvalidArgument(
                     f"bound_iam_principal_arn cannot be resolved to a unique ID: {refused}; with"
                     " resolve_aws_unique_ids=false the role instead accepts any principal with this name,"

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from holdfast.auth.aws.documents import Document
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Redacted, Response, StorageView
 from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -91,14 +91,14 @@ async def admit(
     before, nonce = await known(view, document.instance_id), given or ""
     if before is not None:
         if before.closed:
-            raise Refused(
+            raise LoginRejected(
                 "the instance has already logged in, and reauthentication is disallowed: see identity-accesslist"
             )
         newer = _time(document.pending_time) > _time(before.pending_time)
         if not hmac.compare_digest(_hash(nonce), before.nonce) and not (moves and newer):
-            raise Refused("the instance has already logged in with another nonce: see identity-accesslist")
+            raise LoginRejected("the instance has already logged in with another nonce: see identity-accesslist")
         if _time(document.pending_time) < _time(before.pending_time):
-            raise Refused("the identity document is older than that of the last login")
+            raise LoginRejected("the identity document is older than that of the last login")
     made = random_bytes(16).hex() if given is None else ""
     at = int(now.timestamp())
     seen = Seen(
@@ -132,7 +132,7 @@ def _time(text: str) -> datetime:
     try:
         found = datetime.fromisoformat(text)
     except ValueError:
-        raise Refused("the identity document has no valid pendingTime") from None
+        raise LoginRejected("the identity document has no valid pendingTime") from None
     return found if found.tzinfo else found.replace(tzinfo=UTC)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 import msgspec
 
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 
 _FORM = re.compile(r"arn:([a-z-]+):(?:iam|sts):[a-z0-9-]*:([0-9]{12}):(user|role|assumed-role)/(.+)")
 
@@ -34,7 +34,7 @@ def parse(arn: str) -> Name:
     """Parse an ARN. Raises Refused unless it is a user's or a role's; the account root, for example, is rejected."""
     found = _FORM.fullmatch(arn)
     if found is None:
-        raise Refused("the principal is neither an IAM user nor a role")
+        raise LoginRejected("the principal is neither an IAM user nor a role")
     partition, account, kind, rest = found.groups()
     if kind == "assumed-role":
         name, _, session = rest.partition("/")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from holdfast.auth.aws import principals
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole
 from holdfast.core.plugin import Boolean, Field, Text, Texts
 from holdfast.proto.errors import InvalidArgument
@@ -118,7 +118,7 @@ def check_role(role: Role) -> Sequence[str]:
     for arn in whole(role.bound_iam_principal_arn):
         try:
             principals.parse(arn)
-        except Refused:
+        except LoginRejected:
             raise InvalidArgument(
                 "bound_iam_principal_arn must contain ARNs of users or roles, such as"
                 " arn:aws:iam::123456789012:role/web",

@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from holdfast.auth.aws.role import Role
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -90,7 +90,7 @@ def read(value: str, key: str) -> Tag:
     """Verify and parse a tag value. Raises Refused."""
     said, _, _ = value.rpartition(":")
     if not hmac.compare_digest(_signed(said, key).encode(), value.encode(errors="surrogatepass")):
-        raise Refused("the instance's role tag is missing or was not created for this role")
+        raise LoginRejected("the instance's role tag is missing or was not created for this role")
     members = dict(part.split("=", 1) for part in said.split(":")[2:])
     return Tag(
         role=members["r"],
@@ -109,12 +109,12 @@ async def narrowed(view: StorageView, role: Role, instance_id: str, value: str) 
     tag = read(value, role.tag_key)
     await _check_taken(view, value)
     if tag.instance_id not in ("", instance_id):
-        raise Refused("the role tag is for another instance")
+        raise LoginRejected("the role tag is for another instance")
     policies = role.params.token_policies if tag.policies is None else tag.policies
     if not {*policies} <= {*role.params.token_policies, "default"}:
-        raise Refused("the role tag has policies that the role does not have")
+        raise LoginRejected("the role tag has policies that the role does not have")
     if tag.allow_instance_migration and not role.allow_instance_migration:
-        raise Refused("the role tag allows instance migration, but the role does not")
+        raise LoginRejected("the role tag allows instance migration, but the role does not")
     limits = [one for one in (tag.max_ttl, role.params.token_max_ttl) if one]
     params = msgspec.structs.replace(role.params, token_policies=policies, token_max_ttl=min(limits, default=0))
     return msgspec.structs.replace(
@@ -149,7 +149,7 @@ class Denied(msgspec.Struct, frozen=True, kw_only=True):
 async def _check_taken(view: StorageView, value: str) -> None:
     """Raise Refused for a tag on the deny list."""
     if await view.get(_place(value)) is not None:
-        raise Refused("the instance's role tag is in roletag-denylist")
+        raise LoginRejected("the instance's role tag is in roletag-denylist")
 
 
 def paths() -> Sequence[PathSpec]:

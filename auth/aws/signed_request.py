@@ -17,7 +17,7 @@ from urllib.parse import parse_qs, urlsplit
 import msgspec
 
 from holdfast.auth.common.http_client import fetch
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import Redacted
 
 SERVER_ID = "x-vault-aws-iam-server-id"
@@ -74,27 +74,27 @@ def read(data: Mapping[str, Any], endpoint: str, server_id: str, allowed: Collec
         body = _decoded(data["iam_request_body"])
         headers = _headers(data["iam_request_headers"])
     except (ValueError, TypeError, AttributeError, RecursionError):
-        raise Refused("the signed request is malformed") from None
+        raise LoginRejected("the signed request is malformed") from None
     if data["iam_http_request_method"].upper() != "POST" or url.path not in ("", "/") or url.query or url.fragment:
-        raise Refused("the signed request is not a POST of / without a query")
+        raise LoginRejected("the signed request is not a POST of / without a query")
     if not _asks_who(body):
-        raise Refused("the signed request is not a plain GetCallerIdentity call")
+        raise LoginRejected("the signed request is not a plain GetCallerIdentity call")
     own = urlsplit(endpoint).netloc.lower()
     host = headers.get("host", url.netloc).lower()
     if host != url.netloc.lower() or not (host == own or _OF_STS.fullmatch(host)):
-        raise Refused("the request is signed for a host other than STS")
+        raise LoginRejected("the request is signed for a host other than STS")
     authorization = _SIGNED.fullmatch(headers.get("authorization", ""))
     if authorization is None:
-        raise Refused("the request has no AWS4-HMAC-SHA256 Authorization header for STS")
+        raise LoginRejected("the request has no AWS4-HMAC-SHA256 Authorization header for STS")
     signed = authorization[1].split(";")
     if not {"host", "x-amz-date"} <= set(signed):
-        raise Refused("the request's signature does not cover the Host and X-Amz-Date headers")
+        raise LoginRejected("the request's signature does not cover the Host and X-Amz-Date headers")
     if not set(signed) <= _KNOWN | set(allowed):
-        raise Refused("the request has a signed header that is not allowed: see allowed_sts_header_values")
+        raise LoginRejected("the request has a signed header that is not allowed: see allowed_sts_header_values")
     if headers.get("content-length", str(len(body))) != str(len(body)):
-        raise Refused("the signed request's body does not match its Content-Length")
+        raise LoginRejected("the signed request's body does not match its Content-Length")
     if server_id and (SERVER_ID not in signed or headers.get(SERVER_ID) != server_id):
-        raise Refused(f"the request is not signed for this server: see iam_server_id_header_value ({SERVER_ID})")
+        raise LoginRejected(f"the request is not signed for this server: see iam_server_id_header_value ({SERVER_ID})")
     _check_time(headers.get("x-amz-date", ""), now)
     sent = [(name, headers[name]) for name in signed if name in headers and name != "host"]
     return Signed(host, body, (*sent, ("authorization", headers["authorization"])))
@@ -144,6 +144,6 @@ def _check_time(text: str, now: datetime) -> None:
     try:
         signed_at = datetime.strptime(text, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError:
-        raise Refused("the signed request has no valid X-Amz-Date header") from None
+        raise LoginRejected("the signed request has no valid X-Amz-Date header") from None
     if abs(now - signed_at) > VALID:
-        raise Refused("the request was signed too long ago, or the clocks differ")
+        raise LoginRejected("the request was signed too long ago, or the clocks differ")

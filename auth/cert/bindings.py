@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole
 from holdfast.core.plugin.forms import matches
 from holdfast.proto.errors import InvalidArgument
@@ -52,7 +52,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     ocsp_query_all_servers: bool = False
 
 
-class Shown:
+class ClientCertificate:
     """A parsed client certificate and its chain. The constructor raises Refused for a malformed certificate."""
 
     def __init__(self, chain: Sequence[str]) -> None:
@@ -71,7 +71,7 @@ class Shown:
             self.key_id = getattr(self.extension(x509.SubjectKeyIdentifier), "digest", b"")
             self.authority_key_id = getattr(self.extension(x509.AuthorityKeyIdentifier), "key_identifier", None) or b""
         except _UNREADABLE:
-            raise Refused("the certificate is malformed") from None
+            raise LoginRejected("the certificate is malformed") from None
 
     def extension(self, kind: type[Any]) -> Any:
         """Return an extension's value, or None if it is absent."""
@@ -92,7 +92,7 @@ class Shown:
         """The common name, or else the first SAN. Raises Refused."""
         name = next(iter((*filter(None, [self.common_name]), *self.uris, *self.dns, *self.emails)), "")
         if not name or not name.isprintable() or len(name.encode()) > NAME_BYTES_MAX:
-            raise Refused("the certificate has no name, or its name is too long or has control characters")
+            raise LoginRejected("the certificate has no name, or its name is too long or has control characters")
         return name
 
 
@@ -120,7 +120,9 @@ def pem_of(certificate: x509.Certificate) -> str:
     return certificate.public_bytes(Encoding.PEM).decode()
 
 
-def chain_to(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -> Sequence[x509.Certificate]:
+def chain_to(
+    trusted: Sequence[x509.Certificate], shown: ClientCertificate, now: datetime
+) -> Sequence[x509.Certificate]:
     """Verify a client certificate and return its chain up to the role's certificate. Raises Refused."""
     own = shown.certificate
     ended = not own.not_valid_before_utc <= now <= own.not_valid_after_utc
@@ -134,13 +136,13 @@ def chain_to(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -
             if ended
             else "the certificate does not chain to a CA of the role, or is not valid for client authentication"
         )
-        raise Refused(why) from None
+        raise LoginRejected(why) from None
     except _UNREADABLE:
-        raise Refused("a certificate in the chain is malformed") from None
+        raise LoginRejected("a certificate in the chain is malformed") from None
     if own != trusted[0]:  # the role pins one certificate
-        raise Refused("the certificate is not the role's certificate")
+        raise LoginRejected("the certificate is not the role's certificate")
     if ended:
-        raise Refused("the certificate has expired or is not valid yet")
+        raise LoginRejected("the certificate has expired or is not valid yet")
     return own, *above[:1]
 
 
@@ -163,16 +165,18 @@ def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
     return True
 
 
-def _verified(trusted: Sequence[x509.Certificate], shown: Shown, now: datetime) -> Sequence[x509.Certificate]:
+def _verified(
+    trusted: Sequence[x509.Certificate], shown: ClientCertificate, now: datetime
+) -> Sequence[x509.Certificate]:
     issuers = {one.issuer.public_bytes() for one in (shown.certificate, *shown.others)}
     if not any(one.subject.public_bytes() in issuers for one in trusted):  # avoids needless signature checks
-        raise Refused("the certificate does not chain to a CA of the role")
+        raise LoginRejected("the certificate does not chain to a CA of the role")
     policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(8)
     policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
     return policy.build_client_verifier().verify(shown.certificate, shown.others).chain
 
 
-def check(role: Role, shown: Shown) -> None:
+def check(role: Role, shown: ClientCertificate) -> None:
     """Raise Refused unless the certificate has the names and extensions that the role requires."""
     every = (shown.common_name, *shown.dns, *shown.emails)
     for member, names in (
@@ -186,15 +190,15 @@ def check(role: Role, shown: Shown) -> None:
     ):
         allowed = getattr(role, member)
         if allowed and not any(matches(pattern, name) for pattern in allowed for name in names if name):
-            raise Refused(f"the certificate does not match {member}")
+            raise LoginRejected(f"the certificate does not match {member}")
     for wanted in role.required_extensions:
         oid, _, pattern = wanted.partition(":")
         value = shown.text_of(oid)
         if value is None or not matches(pattern, value):
-            raise Refused(f"the extension {oid} does not match required_extensions")
+            raise LoginRejected(f"the extension {oid} does not match required_extensions")
 
 
-def metadata(role: Role, name: str, shown: Shown) -> Mapping[str, str]:
+def metadata(role: Role, name: str, shown: ClientCertificate) -> Mapping[str, str]:
     """Return the token metadata. name: the role's name."""
     extensions = {oid.replace(".", "-"): shown.text_of(oid) for oid in role.allowed_metadata_extensions}
     return {

@@ -2,7 +2,7 @@
 
 config            the mount's settings (`Config`)
 roles/<name>      a role (`bindings.Role`), at `certs/<name>`
-crls/, revoked/   CRLs (`lists.py`)
+crls/, revoked/   CRLs (`crls.py`)
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ from typing import Any
 import msgspec
 from cryptography import x509
 
-from holdfast.auth.cert import bindings, lists
-from holdfast.auth.cert.bindings import Role, Shown
-from holdfast.auth.cert.revocation import Revoked, check_asked
+from holdfast.auth.cert import bindings
+from holdfast.auth.cert import crls as lists
+from holdfast.auth.cert.bindings import ClientCertificate, Role
+from holdfast.auth.cert.revocation import Revoked, check_ocsp
 from holdfast.auth.common.http_client import check_signed_url
-from holdfast.auth.common.rejections import Refused, check_network, login_path
+from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
@@ -126,7 +127,7 @@ class CertMethod:
             try:
                 shown = _shown(ctx)
                 await _check(ctx, view, role, shown)
-            except Refused:
+            except LoginRejected:
                 shown = None
             same = ("common_name", "authority_key_id")
             if shown is None or any(bindings.metadata(role, name, shown)[key] != metadata.get(key) for key in same):
@@ -150,10 +151,10 @@ class CertMethod:
         return await lists.fetch_next(context, view, self.authorities)
 
 
-def _shown(ctx: HandlerContext) -> Shown:
+def _shown(ctx: HandlerContext) -> ClientCertificate:
     if not ctx.certificates:
-        raise Refused("the client presented no certificate")
-    return Shown(ctx.certificates)
+        raise LoginRejected("the client presented no certificate")
+    return ClientCertificate(ctx.certificates)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -167,7 +168,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
             await _check(ctx, view, role, shown)
         except Revoked:
             raise
-        except Refused as refused:
+        except LoginRejected as refused:
             problem = (
                 str(refused)
                 if wanted
@@ -179,10 +180,10 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         return role.params.login(
             shown.name, display_name=role.display_name or name, metadata=said, alias_metadata=said if kept else {}
         )
-    raise Refused(problem)
+    raise LoginRejected(problem)
 
 
-async def _check(ctx: HandlerContext, view: StorageView, role: Role, shown: Shown) -> None:
+async def _check(ctx: HandlerContext, view: StorageView, role: Role, shown: ClientCertificate) -> None:
     """Raise Refused unless the role accepts the client's address and certificate, and the certificate is not
     revoked."""
     check_network(ctx, role.params)
@@ -192,11 +193,11 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, shown: Show
     await lists.check(view, bindings.complete_chain(chain, (*anchors, *shown.others)), ctx.now)
     if role.ocsp_enabled:
         if len(chain) < 2:
-            raise Refused("OCSP needs the certificate's CA: add it to the role's certificate")
+            raise LoginRejected("OCSP needs the certificate's CA: add it to the role's certificate")
         trusted = tuple(_responders(role))
         servers, fail_open = role.ocsp_servers_override, role.ocsp_fail_open
         problem = await ctx.compute(
-            check_asked, chain, servers, trusted, fail_open, role.ocsp_query_all_servers, ctx.now
+            check_ocsp, chain, servers, trusted, fail_open, role.ocsp_query_all_servers, ctx.now
         )
         if problem:
             raise Revoked(problem)

@@ -19,7 +19,7 @@ from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from holdfast.auth.common.http_client import fetch
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 SKEW = timedelta(minutes=5)
@@ -32,11 +32,11 @@ _WHO_LISTS = "the CRL server"
 _WHO_ANSWERS = "the OCSP server"
 
 
-class Revoked(Refused):
+class Revoked(LoginRejected):
     """A certificate is revoked, or its status cannot be determined. No other role is tried."""
 
 
-class Listed(msgspec.Struct, frozen=True, kw_only=True):
+class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
     """A CRL's metadata.
 
     url: where the CRL is fetched from, if it is. issuer: the CA's name, in DER. key_id: the authority key ID, if
@@ -82,14 +82,14 @@ def parsed(encoded: bytes) -> x509.CertificateRevocationList:
     return found
 
 
-def described(found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool) -> Listed:
+def described(found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool) -> CrlMetadata:
     """Return the metadata to store with a CRL."""
     try:
         key_id = found.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     except x509.ExtensionNotFound:
         key_id = None
     ends = found.next_update_utc
-    return Listed(
+    return CrlMetadata(
         url=url,
         issuer=found.issuer.public_bytes(),
         key_id=key_id or b"",
@@ -99,8 +99,8 @@ def described(found: x509.CertificateRevocationList, url: str, now: datetime, *,
     )
 
 
-def check_listed(
-    listed: Listed, encoded: bytes, certificate: x509.Certificate, issuer: x509.Certificate | None, now: datetime
+def check_crl(
+    listed: CrlMetadata, encoded: bytes, certificate: x509.Certificate, issuer: x509.Certificate | None, now: datetime
 ) -> None:
     """Raise Revoked if a CRL that covers the certificate lists it, or cannot be trusted. issuer: None if unknown."""
     found = x509.load_der_x509_crl(encoded)
@@ -141,7 +141,7 @@ def _signed(found: x509.CertificateRevocationList, issuer: x509.Certificate) -> 
         return False
 
 
-def check_asked(
+def check_ocsp(
     chain: Sequence[x509.Certificate],
     servers: Sequence[str],
     trusted: Sequence[x509.Certificate],

@@ -17,7 +17,17 @@ from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_url, split, trust_of
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
-__all__ = ["LOOPBACK", "RETRY_S", "ThrottledCall", "ask", "check_signed_url", "check_url", "fetch", "split", "trust_of"]
+__all__ = [
+    "LOOPBACK",
+    "RETRY_S",
+    "ThrottledCall",
+    "check_signed_url",
+    "check_url",
+    "fetch",
+    "fetch_json",
+    "split",
+    "trust_of",
+]
 
 TIMEOUT_S, TOTAL_TIMEOUT_S = 5.0, 15.0
 """How long a server may be silent, and how long a whole request may take."""
@@ -67,7 +77,7 @@ def check_signed_url(url: str, field: str) -> str:
     return url
 
 
-def ask(
+def fetch_json(
     who: str,
     url: str,
     ca_pem: str,

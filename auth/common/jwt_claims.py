@@ -9,7 +9,7 @@ from typing import Any
 import jwt
 import msgspec
 
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole
 from holdfast.core.plugin.forms import matches
 
@@ -48,7 +48,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
 def verified(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict[str, Any]:
     """Return a JWT's claims if one of the keys verifies its signature. Raises Refused."""
     if not keys:
-        raise Refused("the JWT names a key that is not in the issuer's key set")
+        raise LoginRejected("the JWT names a key that is not in the issuer's key set")
     problem = "no key matches the JWT"
     for key in keys:
         try:
@@ -75,41 +75,41 @@ def verified(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict
             problem = "the JWT's signature is invalid"
         except (jwt.PyJWTError, TypeError, ValueError):
             problem = "the JWT is malformed, or no key matches it"
-    raise Refused(problem)
+    raise LoginRejected(problem)
 
 
-Said = Mapping[str, Sequence[str]]
+MatchedClaims = Mapping[str, Sequence[str]]
 """Claim values by name: iss, sub, and the values that matched the role's bound audiences and claims."""
 
 
-def check(role: Role, claims: Mapping[str, Any], issuer: str, now: datetime) -> Said:
+def check(role: Role, claims: Mapping[str, Any], issuer: str, now: datetime) -> MatchedClaims:
     """Validate the times and bound claims of a JWT, and return the values that matched. Raises Refused."""
     _check_times(role, claims, now.timestamp())
     names = ("iss", "sub", "aud", *role.bound_claims)
     return check_bound(role, {name: _texts(claim(claims, name)) for name in names}, issuer)
 
 
-def check_bound(role: Role, said: Said, issuer: str) -> Said:
+def check_bound(role: Role, said: MatchedClaims, issuer: str) -> MatchedClaims:
     """Validate only the bound claims. Renewal calls this with the values recorded at login."""
     if issuer and said["iss"] != [issuer]:
-        raise Refused("the iss claim does not match bound_issuer")
+        raise LoginRejected("the iss claim does not match bound_issuer")
     if role.bound_subject and said["sub"] != [role.bound_subject]:
-        raise Refused("the sub claim does not match bound_subject")
+        raise LoginRejected("the sub claim does not match bound_subject")
     fitting = {
         "iss": said["iss"],
         "sub": said["sub"],
         "aud": [one for one in said["aud"] if one in role.bound_audiences],
     }
     if role.bound_audiences and not fitting["aud"]:
-        raise Refused("the aud claim matches none of bound_audiences")
+        raise LoginRejected("the aud claim matches none of bound_audiences")
     if said["aud"] and not role.bound_audiences:
-        raise Refused("the JWT has an aud claim, but the role has no bound_audiences")
+        raise LoginRejected("the JWT has an aud claim, but the role has no bound_audiences")
     fits = matches if role.bound_claims_type == "glob" else str.__eq__
     for name, wanted in role.bound_claims.items():
         allowed = _texts(wanted)
         found = [text for text in said.get(name, ()) if any(fits(one, text) for one in allowed)]
         if not found:
-            raise Refused(f"the claim {name} does not match bound_claims")
+            raise LoginRejected(f"the claim {name} does not match bound_claims")
         fitting.setdefault(name, found)
     return fitting
 
@@ -117,14 +117,14 @@ def check_bound(role: Role, said: Said, issuer: str) -> Said:
 def _check_times(role: Role, claims: Mapping[str, Any], now: float) -> None:
     expires, begins, issued = (_number(claims.get(name)) for name in ("exp", "nbf", "iat"))
     if not (expires or begins or issued):
-        raise Refused("the JWT has none of the claims exp, nbf and iat")
+        raise LoginRejected("the JWT has none of the claims exp, nbf and iat")
     skew = role.clock_skew_leeway or SKEW_S
     expires = expires or max(begins, issued) + (role.expiration_leeway or LEEWAY_S)
     begins = begins or issued or expires - (role.not_before_leeway or LEEWAY_S)
     if now > expires + skew:
-        raise Refused("the JWT has expired")
+        raise LoginRejected("the JWT has expired")
     if now < begins - skew or now < issued - skew:
-        raise Refused("the JWT is not valid yet: check the clocks")
+        raise LoginRejected("the JWT is not valid yet: check the clocks")
 
 
 def claim(claims: Mapping[str, Any], name: str) -> Any:
@@ -153,7 +153,7 @@ def groups(role: Role, claims: Mapping[str, Any]) -> tuple[str, ...] | None:
     if isinstance(found, str):
         return (found,)
     if not isinstance(found, list) or not all(isinstance(one, str) for one in found):
-        raise Refused("the claim in groups_claim is not a string or a list of strings")
+        raise LoginRejected("the claim in groups_claim is not a string or a list of strings")
     return tuple(found)
 
 
@@ -165,7 +165,9 @@ def metadata(role: Role, claims: Mapping[str, Any]) -> dict[str, str]:
         if isinstance(value, str | int | float):
             found[called] = str(value).lower() if isinstance(value, bool) else str(value)
         elif value is not None:
-            raise Refused(f"the claim {name} is not a string, number or boolean, so it cannot be mapped to {called}")
+            raise LoginRejected(
+                f"the claim {name} is not a string, number or boolean, so it cannot be mapped to {called}"
+            )
     return found
 
 
@@ -173,9 +175,9 @@ def user(role: Role, claims: Mapping[str, Any]) -> str:
     """Return the value of the user claim. Raises Refused."""
     found = claim(claims, role.user_claim)
     if not isinstance(found, str) or not found:
-        raise Refused("the claim in user_claim is missing, empty or not a string")
+        raise LoginRejected("the claim in user_claim is missing, empty or not a string")
     if not found.isprintable() or len(found.encode()) > NAME_BYTES_MAX:
-        raise Refused("the claim in user_claim is too long or has control characters")
+        raise LoginRejected("the claim in user_claim is too long or has control characters")
     return found
 
 
@@ -189,5 +191,5 @@ def _number(value: Any) -> float:
     if not isinstance(value, int | float) or isinstance(value, bool):
         return 0.0
     if not abs(value) < TIME_MAX:  # also rejects NaN, which would never expire
-        raise Refused("a time claim in the JWT is out of range")
+        raise LoginRejected("a time claim in the JWT is out of range")
     return float(value)

@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from cryptography.x509 import load_pem_x509_certificate
 
 from holdfast.auth.common import jwt_claims as claims
-from holdfast.auth.common.http_client import RETRY_S, ThrottledCall, ask, check_url
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.http_client import RETRY_S, ThrottledCall, check_url, fetch_json
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, Redacted, StorageView
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -61,7 +61,7 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
     at: int
 
 
-class Asking:
+class ProviderThrottles:
     """This node's throttled requests to the provider. They are reset when the configuration changes."""
 
     def __init__(self, record: bytes | None) -> None:  # noqa: ARG002  (what `StorageView.parsed` gives)
@@ -71,16 +71,16 @@ class Asking:
 
 async def described(ctx: HandlerContext, view: StorageView, config: Config) -> dict[str, Any]:
     """Return the provider's discovery document, throttled. Raises Unavailable."""
-    asking = await view.parsed("config", Asking)
+    asking = await view.parsed("config", ProviderThrottles)
     found: dict[str, Any] = await asking.provider(ctx, provider, config.discovery_url, config.ca_pem)
     return found
 
 
-def fetched_from(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
+def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
     """Fetch the JWKS as JSON. Blocks. Raises Unavailable, or InvalidArgument for an unusable document."""
     if discovery_url:
         jwks_url = str(provider(discovery_url, ca_pem).get("jwks_uri", ""))
-    keys = ask(_WHO, check_url(jwks_url, "jwks_url"), ca_pem)
+    keys = fetch_json(_WHO, check_url(jwks_url, "jwks_url"), ca_pem)
     try:
         parse(json.dumps(keys))
     except ValueError:
@@ -90,7 +90,7 @@ def fetched_from(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
 
 def provider(discovery_url: str, ca_pem: str) -> dict[str, Any]:
     """Fetch the OIDC discovery document. Blocks. Raises as `fetched_from` does."""
-    found = ask(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem)
+    found = fetch_json(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem)
     if str(found.get("issuer", "")).rstrip("/") != discovery_url.rstrip("/"):
         raise InvalidArgument(
             "the issuer in the discovery document does not match oidc_discovery_url", field="oidc_discovery_url"
@@ -137,7 +137,7 @@ def _key_id(token: str) -> str:
     try:
         key_id = json.loads(urlsafe_b64decode(token.partition(".")[0] + "==")).get("kid", "")
     except (ValueError, AttributeError, RecursionError):
-        raise Refused("the JWT is malformed") from None
+        raise LoginRejected("the JWT is malformed") from None
     return key_id if isinstance(key_id, str) else ""
 
 
@@ -153,12 +153,12 @@ async def keys_for(
     chosen = _chosen(known, key_id)
     age_s = FRESH_S if known is None else now - known.at
     if age_s >= FRESH_S or (not chosen and age_s >= RETRY_S):
-        asking = await view.parsed("config", Asking)
+        asking = await view.parsed("config", ProviderThrottles)
         asked = asking.keys[kept]
         if chosen and asked.busy:
             return chosen  # only one login waits for a slow server
         try:
-            keys = await asked(ctx, fetched_from, config.jwks_url, config.discovery_url, config.ca_pem)
+            keys = await asked(ctx, fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
         except Unavailable:
             if not chosen:
                 raise

@@ -64,17 +64,17 @@ DIRECTORY: Mapping[str, Field] = {
 }
 
 
-def directory_stays(directory: Directory) -> dict[str, Any]:
+def retained_parameters(directory: Directory) -> dict[str, Any]:
     """Return the current values of the parameters that an update may omit."""
     return {name: getattr(directory, name) for name in _DIRECTORY if name != "bindpass"}
 
 
-def directory_shown(directory: Directory) -> dict[str, Any]:
+def directory_response(directory: Directory) -> dict[str, Any]:
     """Return the response fields. Vault's clients expect `userattr` in lower case."""
-    return {**directory_stays(directory), "userattr": directory.userattr.lower(), "deny_null_bind": True}
+    return {**retained_parameters(directory), "userattr": directory.userattr.lower(), "deny_null_bind": True}
 
 
-def directory_of(data: Mapping[str, Any], known: Directory | None) -> Directory:
+def directory_from_request(data: Mapping[str, Any], known: Directory | None) -> Directory:
     """The directory that a request describes. known: the one before. Raises InvalidArgument."""
     for name, reason in _REFUSED_SETTINGS.items():
         if data[name]:

@@ -11,7 +11,7 @@ from holdfast.auth.common.policy_mappings import (
     Entry,
     load,
 )
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import (
     HandlerContext,
     StorageView,
@@ -31,14 +31,14 @@ def account_facts(person: Person) -> dict[str, str]:
 def check_active(ctx: HandlerContext, person: Person) -> None:
     """Raise Refused for an account that is disabled or has expired."""
     if not _is_active(ctx, person):
-        raise Refused("the directory marks the account as disabled or expired")
+        raise LoginRejected("the directory marks the account as disabled or expired")
 
 
 def _is_active(ctx: HandlerContext, person: Person) -> bool:
     return not person.disabled and (person.expires is None or ctx.now.timestamp() < person.expires)
 
 
-async def noted(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
+async def record_groups(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
     """Store a user's groups for renewals and return them, both in lower case (for `groups/`) and in the directory's
     spelling (for identity group aliases).
     """
@@ -48,7 +48,7 @@ async def noted(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
     return groups
 
 
-async def groups_now(
+async def current_groups(
     ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None, known: Mapping[str, str]
 ) -> tuple[str, ...] | None:
     """Return the current groups of a token's holder, or those of the last login if the directory cannot be searched.
@@ -67,4 +67,4 @@ async def groups_now(
     facts = account_facts(found)
     if any(fact in known and known[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
         return None
-    return await noted(view, name, found)
+    return await record_groups(view, name, found)

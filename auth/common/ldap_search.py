@@ -14,7 +14,7 @@ from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.tls import describe_failure
-from holdfast.core.plugin.helpers.ldap import Place, open_connection
+from holdfast.core.plugin.helpers.ldap import LdapEndpoint, open_connection
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 GROUPS_MAX = 1000
@@ -43,7 +43,7 @@ GROUPS = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN
 """The default user and group filters."""
 
 
-class Directory(Place, frozen=True, kw_only=True):
+class Directory(LdapEndpoint, frozen=True, kw_only=True):
     """The LDAP configuration. `ldap_config.DIRECTORY` describes the fields."""
 
     binddn: str = ""
@@ -106,7 +106,7 @@ class _Entry(NamedTuple):
     attributes: ldap_account.Attributes
 
 
-def recognise(directory: Directory, name: str, password: str) -> Person | None:
+def authenticate_user(directory: Directory, name: str, password: str) -> Person | None:
     """Authenticate a user. Returns None for invalid credentials. Raises Unavailable if no server can be reached."""
     if not password:  # many servers treat an empty password as an anonymous bind, which succeeds
         return None

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.common.records import NAME_BYTES_MAX, Made, Records
+from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Texts
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.records import find
@@ -36,7 +36,7 @@ def named(ctx: HandlerContext) -> str:
     return str(ctx.fields["name"]).lower()
 
 
-def is_plain(name: str) -> bool:
+def is_normalized(name: str) -> bool:
     """Return whether a name is normalized.
 
     Servers ignore extra spaces and full-width letters, so each variant would get its own entity and lockout counter.
@@ -67,7 +67,7 @@ class Entries(Records[Entry]):
     def __init__(self, kind: str, members: Mapping[str, Field], about: str, *, path: str = "") -> None:
         super().__init__(Entry, kind, members, at=path or kind, one=kind.removesuffix("s"), many=kind, about=about)
 
-    async def made(self, ctx: HandlerContext, view: StorageView, before: Entry | None) -> Made[Entry]:  # noqa: ARG002
+    async def made(self, ctx: HandlerContext, view: StorageView, before: Entry | None) -> RecordWithWarnings[Entry]:  # noqa: ARG002
         given = {_MEMBER.get(name, name): ctx.data[name] for name in self.members}
         if "root" in given["policies"]:
             raise InvalidArgument("an auth method cannot grant the root policy", field=next(iter(self.members)))

@@ -25,7 +25,7 @@ NAME_BYTES_MAX = 256
 
 T = TypeVar("T", bound=msgspec.Struct)
 
-Made = tuple[T, Sequence[str]]
+RecordWithWarnings = tuple[T, Sequence[str]]
 """A record, and the warnings for the response."""
 
 
@@ -67,7 +67,7 @@ class Records(ABC, Generic[T]):
         self._count_max, self._asks_outside = count_max, asks_outside
 
     @abstractmethod
-    async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> Made[T]:
+    async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
         """Build the record that a write requests, given the existing record. Raises InvalidArgument."""
 
     @abstractmethod

@@ -20,17 +20,17 @@ from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.token_params import TokenParams
 
 
-class Refused(Exception):
+class LoginRejected(Exception):
     """A login is rejected. The message gives operators the reason, and quotes no secret and no client input."""
 
 
-def logs_in(told: str, recognise: Callable[[HandlerContext, StorageView], Awaitable[Login]]) -> Handler:
+def login_handler(told: str, recognise: Callable[[HandlerContext, StorageView], Awaitable[Login]]) -> Handler:
     """Create a login handler. recognise: authenticates the client or raises Refused. told: the generic error."""
 
     async def handle(ctx: HandlerContext, view: StorageView) -> Response:
         try:
             return Response(login=await recognise(ctx, view))
-        except Refused as refused:
+        except LoginRejected as refused:
             raise LoginRefused(told, why=str(refused)) from None
 
     return handle
@@ -48,7 +48,7 @@ def login_path(
     recorded in storage, so a concurrent second login conflicts and is evaluated again.
     """
     login = OperationSpec(
-        logs_in(told, recognise), "Log in and receive a token.", members, in_turn=False, asks_outside=True
+        login_handler(told, recognise), "Log in and receive a token.", members, in_turn=False, asks_outside=True
     )
     return PathSpec("login", {Operation.UPDATE: login}, help_, unauthenticated=True)
 
@@ -56,4 +56,4 @@ def login_path(
 def check_network(ctx: HandlerContext, params: TokenParams) -> None:
     """Raise Refused if the client's address is outside token_bound_cidrs."""
     if not contained(ctx.remote_address, params.token_bound_cidrs):
-        raise Refused("the client's address is not in token_bound_cidrs")
+        raise LoginRejected("the client's address is not in token_bound_cidrs")

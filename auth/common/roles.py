@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from holdfast.auth.common.records import Made, Records
-from holdfast.auth.common.rejections import Refused, check_network
+from holdfast.auth.common.records import Records, RecordWithWarnings
+from holdfast.auth.common.rejections import LoginRejected, check_network
 from holdfast.core.plugin import Field, HandlerContext, Login, StorageView
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 
@@ -67,7 +67,7 @@ class Roles(Records[T]):
         )
         self._own, self._check, self._finish = members, check, finish
 
-    async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> Made[T]:
+    async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
         role, given = before or self.kind(), {name: ctx.data[name] for name in self._own if ctx.data[name] is not None}
         role = msgspec.structs.replace(role, **given, params=role.params.changed(ctx.data, aliases=_OLDER))
         warnings = self._check(role)
@@ -84,7 +84,7 @@ class Roles(Records[T]):
         """Load the role for a login. Raises Refused if it does not exist or excludes the client's address."""
         role = await self.load(view, name)
         if role is None:
-            raise Refused("the role does not exist")
+            raise LoginRejected("the role does not exist")
         check_network(ctx, role.params)
         return role
 
@@ -102,6 +102,6 @@ class Roles(Records[T]):
         try:
             if role is not None and check is not None:
                 check(role, metadata)
-        except Refused:
+        except LoginRejected:
             return None
         return None if role is None else role.params.login("", metadata=metadata)

@@ -21,7 +21,7 @@ import msgspec
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import check_url
-from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.auth.gcp import instances as gcp_instances
@@ -144,7 +144,7 @@ class GcpMethod:
         try:
             if login is not None and role is not None:
                 await _check_instance(ctx, view, await _SETTINGS.load(view), role, metadata)
-        except Refused:
+        except LoginRejected:
             return None
         except Unavailable:
             pass  # an outage must not end tokens
@@ -176,21 +176,21 @@ async def _said(
     try:
         shown = jwt.decode(token, options={"verify_signature": False})
     except jwt.PyJWTError:
-        raise Refused("the JWT is malformed") from None
+        raise LoginRejected("the JWT is malformed") from None
     if shown.get("iss") in ISSUERS:
         keys = key_source.Config(jwks_url=f"{config.api}/oauth2/v3/certs", algorithms=("RS256", "ES256"))
         said = await key_source.verified_claims(ctx, view, keys, token, kept="google")
         return said, _of_google(said)
     account = next((one for one in role.bound_service_accounts if one == shown.get("sub") and one != "*"), "")
     if role.type != "iam" or not account:
-        raise Refused("the JWT is self-signed, and bound_service_accounts does not name its service account")
+        raise LoginRejected("the JWT is self-signed, and bound_service_accounts does not name its service account")
     place = f"{config.api}/service_accounts/v1/jwk/{quote(account, safe='@')}"
     said = await key_source.verified_claims(
         ctx, view, key_source.Config(jwks_url=place, algorithms=("RS256",)), token, kept=f"accounts/{account}"
     )
     expires = said.get("exp")
     if not isinstance(expires, int | float) or expires > ctx.now.timestamp() + role.max_jwt_exp + claims.SKEW_S:
-        raise Refused("the JWT is valid for longer than max_jwt_exp")
+        raise LoginRejected("the JWT is valid for longer than max_jwt_exp")
     by_address = "@" in account
     return said, {
         "service_account_id": account,
@@ -231,17 +231,17 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
     """Raise Refused unless the role accepts the service account or instance."""
     inferred = "instance_id" in metadata
     if role.type == "gce" and not inferred:
-        raise Refused("the JWT does not identify an instance: request it with format=full")
+        raise LoginRejected("the JWT does not identify an instance: request it with format=full")
     if role.type == "iam" and inferred and not role.allow_gce_inference:
-        raise Refused("the JWT identifies an instance, and allow_gce_inference is false")
+        raise LoginRejected("the JWT identifies an instance, and allow_gce_inference is false")
     accounts = role.bound_service_accounts
     if accounts and not {metadata["service_account_id"], metadata["service_account_email"], "*"} & set(accounts):
-        raise Refused("the service account does not match bound_service_accounts")
+        raise LoginRejected("the service account does not match bound_service_accounts")
     zone = metadata.get("zone", "")
     for member, value in (("projects", metadata["project_id"]), ("zones", zone), ("regions", zone.rpartition("-")[0])):
         allowed = getattr(role, f"bound_{member}")
         if allowed and value not in allowed:
-            raise Refused(f"the JWT does not match bound_{member}")
+            raise LoginRejected(f"the JWT does not match bound_{member}")
 
 
 async def _check_instance(
@@ -251,12 +251,14 @@ async def _check_instance(
     if not (role.bound_labels or role.bound_instance_groups):
         return
     if config.credentials is None or not config.compute:
-        raise Refused(
+        raise LoginRejected(
             "the role needs the Compute Engine API: write credentials and custom_endpoint's compute to config"
         )
-    asking = await view.parsed("config", key_source.Asking)
+    asking = await view.parsed("config", key_source.ProviderThrottles)
     token = await asking.provider(ctx, gcp_instances.access_token, config.credentials, ctx.now)
-    shown = gcp_instances.Place(*(metadata[name] for name in ("project_id", "zone", "instance_name", "instance_id")))
+    shown = gcp_instances.InstanceRef(
+        *(metadata[name] for name in ("project_id", "zone", "instance_name", "instance_id"))
+    )
     wanted = role.bound_labels, role.bound_instance_groups
     await ctx.compute(gcp_instances.check, config.compute, token, shown, *wanted)
 

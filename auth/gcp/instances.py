@@ -10,8 +10,8 @@ from urllib.parse import quote, urlencode
 import jwt
 import msgspec
 
-from holdfast.auth.common.http_client import ask, check_url
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.http_client import check_url, fetch_json
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import Redacted
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -62,13 +62,13 @@ def access_token(credentials: Credentials, now: datetime) -> str:
     """Obtain an access token. Raises Unavailable."""
     body = urlencode({"grant_type": _GRANT, "assertion": assertion(credentials, now)})
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
-    found = ask(_WHO, credentials.token_uri, "", body, form).get("access_token")
+    found = fetch_json(_WHO, credentials.token_uri, "", body, form).get("access_token")
     if not isinstance(found, str):
         raise Unavailable("Google Cloud returned no access token for the credentials in config")
     return found
 
 
-class Place(NamedTuple):
+class InstanceRef(NamedTuple):
     """Identifies an instance, as its JWT does."""
 
     project: str
@@ -77,7 +77,7 @@ class Place(NamedTuple):
     id: str
 
 
-def check(compute: str, token: str, shown: Place, labels: Sequence[str], groups: Sequence[str]) -> None:
+def check(compute: str, token: str, shown: InstanceRef, labels: Sequence[str], groups: Sequence[str]) -> None:
     """Raise Refused unless the instance has all `labels` and, if `groups` is not empty, is in one of them.
 
     compute: the base URL of the API. Raises Unavailable.
@@ -85,23 +85,23 @@ def check(compute: str, token: str, shown: Place, labels: Sequence[str], groups:
     project = f"{compute}/compute/v1/projects/{quote(shown.project, safe=':')}"
     zone, name = quote(shown.zone, safe=""), quote(shown.name, safe="")
     headers = (("Authorization", f"Bearer {token}"),)
-    found = ask(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
+    found = fetch_json(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
     if str(found.get("id", "")) != shown.id:  # the name may have been reused
-        raise Refused("the instance does not exist in Google Cloud")
+        raise LoginRejected("the instance does not exist in Google Cloud")
     has = {f"{key}:{value}" for key, value in (found.get("labels") or {}).items()}
     if missing := [label for label in labels if label not in has]:
-        raise Refused(f"the instance lacks the label {missing[0]} of bound_labels")
+        raise LoginRejected(f"the instance lacks the label {missing[0]} of bound_labels")
     own = str(found.get("selfLink", ""))
     places = (f"zones/{zone}", f"regions/{zone.rpartition('-')[0]}")
     if groups and not any(
         own in _members(f"{project}/{place}", group, own, headers) for group in groups for place in places
     ):
-        raise Refused("the instance is in none of bound_instance_groups")
+        raise LoginRejected("the instance is in none of bound_instance_groups")
 
 
 def _members(place: str, group: str, instance: str, headers: Sequence[tuple[str, str]]) -> Sequence[Any]:
     """List the members of an instance group, filtered to the given instance."""
     only = urlencode({"filter": f"instance eq {instance}"})
     asked = f"{place}/instanceGroups/{quote(group, safe='')}/listInstances?{only}"
-    found = ask(_WHO, asked, "", "{}", headers, (404,)).get("items")
+    found = fetch_json(_WHO, asked, "", "{}", headers, (404,)).get("items")
     return [one.get("instance") for one in found or () if isinstance(one, dict)]

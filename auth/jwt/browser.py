@@ -17,10 +17,10 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import LOOPBACK, ask, check_url, split
+from holdfast.auth.common.http_client import LOOPBACK, check_url, fetch_json, split
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, StorageView, Text
 from holdfast.proto.errors import InvalidArgument
 
@@ -116,11 +116,11 @@ def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
         plain = AESGCM(config.state_key).decrypt(ciphertext[:12], ciphertext[12:], kind.__module__.encode())
         state = msgspec.msgpack.decode(plain, type=kind)
     except (ValueError, InvalidTag, *MALFORMED):
-        raise Refused("state was not issued by this auth method") from None
+        raise LoginRejected("state was not issued by this auth method") from None
     if state.expires < ctx.now.timestamp():
-        raise Refused("the login took too long: state has expired")
+        raise LoginRejected("the login took too long: state has expired")
     if state.client_nonce != ctx.data["client_nonce"]:
-        raise Refused("client_nonce does not match")
+        raise LoginRejected("client_nonce does not match")
     return state
 
 
@@ -137,7 +137,7 @@ async def exchanged(ctx: HandlerContext, view: StorageView, config: Config, stat
     check_url(place, "oidc_discovery_url")
     found = (await ctx.compute(posted, place, config, tuple(body.items()))).get("id_token")
     if not isinstance(found, str):
-        raise Refused("the provider returned no ID token for the authorization code")
+        raise LoginRejected("the provider returned no ID token for the authorization code")
     return found
 
 
@@ -147,7 +147,7 @@ def posted(place: str, config: Config, body: tuple[tuple[str, str], ...]) -> dic
     if config.client_secret:
         shown = urlencode({config.client_id: config.client_secret}).replace("=", ":", 1)
         headers.append(("Authorization", f"Basic {base64.b64encode(shown.encode()).decode()}"))
-    return ask("the OIDC provider", place, config.ca_pem, urlencode(body), headers, refusals=(400,), told=True)
+    return fetch_json("the OIDC provider", place, config.ca_pem, urlencode(body), headers, refusals=(400,), told=True)
 
 
 def _same(wanted: str, allowed: str) -> bool:

@@ -12,7 +12,7 @@ from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import check_url
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.jwt import browser
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Text
 from holdfast.proto.errors import FailedPrecondition, Unavailable
@@ -66,7 +66,7 @@ async def polled(ctx: HandlerContext, view: StorageView, config: Config) -> tupl
     if problem in ("authorization_pending", "slow_down"):
         raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
     if not isinstance(found.get("id_token"), str):
-        raise Refused("the provider denied the login, or the device code has expired")
+        raise LoginRejected("the provider denied the login, or the device code has expired")
     return state.role, found["id_token"]
 
 

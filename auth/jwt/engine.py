@@ -20,7 +20,7 @@ from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import check_url, trust_of
 from holdfast.auth.common.jwt_claims import ALGORITHMS, Role
 from holdfast.auth.common.jwt_keys import Config
-from holdfast.auth.common.rejections import Refused, check_network, login_path, logs_in
+from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.auth.jwt import browser, device
@@ -155,7 +155,7 @@ class JwtMethod:
                 "oidc/callback",
                 {
                     Operation.READ: OperationSpec(
-                        logs_in(_REFUSED, _return),
+                        login_handler(_REFUSED, _return),
                         "Log in and receive a token.",
                         browser.RETURN,
                         in_turn=False,
@@ -170,7 +170,7 @@ class JwtMethod:
                 "oidc/poll",
                 {
                     Operation.UPDATE: OperationSpec(
-                        logs_in(_REFUSED, _poll),
+                        login_handler(_REFUSED, _poll),
                         "Receive a token if the user has completed the device login.",
                         device.POLL,
                         in_turn=False,
@@ -234,19 +234,19 @@ async def _returned(
     """Validate an ID token and return the login. nonce: the expected nonce claim, or None in the device flow."""
     role = await _ROLES.load(view, name)
     if role is None or role.role_type != "oidc":
-        raise Refused("the OIDC role no longer exists")
+        raise LoginRejected("the OIDC role no longer exists")
     said = await _said(ctx, view, config, token)
     if str(said.get("iss", "")).rstrip("/") != config.discovery_url.rstrip("/"):
-        raise Refused("the iss claim does not match oidc_discovery_url")
+        raise LoginRejected("the iss claim does not match oidc_discovery_url")
     if nonce is not None and said.get("nonce") != nonce:
-        raise Refused("the nonce claim does not match")
+        raise LoginRejected("the nonce claim does not match")
     return _login_of(ctx, role, name, config, said)
 
 
 async def _explain(ctx: HandlerContext, view: StorageView) -> Response:
     try:
         login = await _recognised(ctx, view, await _config(view), _ROLES.named(ctx))
-    except Refused as refused:
+    except LoginRejected as refused:
         return Response(data={"accepted": False, "reason": str(refused)})
     found = {"accepted": True, "reason": "", "user": login.alias, "groups": list(login.groups or ())}
     return Response(data={**found, "policies": list(login.policies)})
@@ -262,16 +262,16 @@ async def _recognised(ctx: HandlerContext, view: StorageView, config: Config, na
     """Authenticate the request's JWT against a role. Raises Refused."""
     role = await _ROLES.load(view, name)
     if role is None:
-        raise Refused("the role does not exist")
+        raise LoginRejected("the role does not exist")
     if role.role_type != "jwt":
-        raise Refused("the role has role_type oidc, so it does not accept a JWT directly")
+        raise LoginRejected("the role has role_type oidc, so it does not accept a JWT directly")
     return _login_of(ctx, role, name, config, await _said(ctx, view, config, ctx.data["jwt"].strip()))
 
 
 async def _said(ctx: HandlerContext, view: StorageView, config: Config, token: str) -> Mapping[str, Any]:
     """Verify a JWT's signature and return its claims. Raises Refused."""
     if not (config.public_keys or config.jwks_url or config.discovery_url):
-        raise Refused("the auth method is not configured: write to its path config")
+        raise LoginRejected("the auth method is not configured: write to its path config")
     return await key_source.verified_claims(ctx, view, config, token)
 
 
@@ -333,7 +333,7 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
     if not config.public_keys:  # fail now instead of at every login
         check_url(config.jwks_url or config.discovery_url, sources[0])
         trust_of(config.ca_pem, "oidc_discovery_ca_pem" if config.discovery_url else "jwks_ca_pem")
-        keys = await ctx.compute(key_source.fetched_from, config.jwks_url, config.discovery_url, config.ca_pem)
+        keys = await ctx.compute(key_source.fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
         fetched = key_source.Fetched(keys=keys, at=int(ctx.now.timestamp()))
         view.put("keys", msgspec.msgpack.encode(fetched))
     return config

@@ -23,7 +23,7 @@ from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.chaos.world import World
 from holdfast.client import Client, errors
 from holdfast.client.operator_results import PeerList, SealStatus
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 
 # What the drill sees of its cluster: the nodes' own words, and an application that reads and writes all the while.
 
@@ -198,7 +198,7 @@ class Drill:
         if interactive:
             signal.signal(signal.SIGINT, lambda *_: None)  # a Ctrl-C is for the shell and what runs in it
         people = subprocess.Popen(shell(interactive=interactive), env=self._folder.environment(), stdout=self._answers)
-        end_with_me(people.pid)
+        kill_on_exit(people.pid)
         told = False
         while people.poll() is None and time.monotonic() - record.alert_s < DRILL_S_MAX:
             news = self._look(record, watch)
@@ -222,7 +222,7 @@ class Drill:
             done = subprocess.Popen(
                 [*shell(interactive=False), "-c", step.command], env=self._folder.environment(), stdout=self._answers
             )
-            end_with_me(done.pid)
+            kill_on_exit(done.pid)
             done.wait(SERVES_S)
             end_s = time.monotonic() + SERVES_S
             while step.name not in record.reached:

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Sequence
 
 from holdfast.chaos.hosts.contract import HostError
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 
 
 class Helper:
@@ -24,7 +24,7 @@ class Helper:
             start_new_session=True,
             pass_fds=keep,
         )
-        end_with_me(self._process.pid)
+        kill_on_exit(self._process.pid)
 
     @property
     def pid(self) -> int:

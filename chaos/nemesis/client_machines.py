@@ -16,7 +16,7 @@ from holdfast.chaos.hosts.contract import Capability, Link
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.world import World
 from holdfast.client import errors
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 
 MACHINE = "laptop"
 """Its name, in links and as a client in the history."""
@@ -75,7 +75,7 @@ class _Laptop:
             text=True,
             start_new_session=True,
         )
-        end_with_me(self.process.pid)
+        kill_on_exit(self.process.pid)
         nodes = world.cluster.nodes.values()
         self.tell(
             {

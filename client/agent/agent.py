@@ -22,9 +22,9 @@ from typing import TYPE_CHECKING, Any
 from holdfast.client.agent import files
 from holdfast.client.agent.change_signal import ChangeSignal
 from holdfast.client.agent.login import Login
-from holdfast.client.agent.program import Child, carry_out
+from holdfast.client.agent.program import Child, run_template_command
 from holdfast.client.agent.secrets import Secrets
-from holdfast.client.agent.settings import AgentSettings, Rendered, Sink
+from holdfast.client.agent.settings import AgentSettings, Sink, TemplateSettings
 from holdfast.client.agent.templates import parse_template
 from holdfast.client.config import ClientConfig
 from holdfast.client.foreground import ignored
@@ -110,7 +110,7 @@ class Agent:
         self._reload_requested = False
         self._public: set[str] = set()
 
-    def _parse_template(self, spec: Rendered) -> Template:
+    def _parse_template(self, spec: TemplateSettings) -> Template:
         more: dict[str, Function] = {
             "secret": self._secrets.secret,
             "secrets": self._secrets.names,
@@ -363,7 +363,7 @@ class Agent:
 
         A failing template does not block the others. The first HoldfastError is raised after they are written.
         """
-        texts: list[tuple[Rendered, str]] = []
+        texts: list[tuple[TemplateSettings, str]] = []
         problems: list[HoldfastError] = []
         with self._allow_interrupt():
             self._secrets.begin()
@@ -375,7 +375,7 @@ class Agent:
                 except HoldfastError as error:
                     problems.append(error)
         self._secrets.end(all_filled=not problems)
-        commands: dict[str, Rendered] = {}
+        commands: dict[str, TemplateSettings] = {}
         for spec, text in texts:
             try:
                 if not spec.destination or not self._write_file(spec, text):
@@ -388,7 +388,7 @@ class Agent:
             if spec.command:
                 commands.setdefault(str(spec.command), spec)
         for spec in commands.values():
-            carry_out(spec)
+            run_template_command(spec)
         if problems:
             raise problems[0]
         if self._child is not None:
@@ -399,14 +399,14 @@ class Agent:
                 self._child.files_changed()
             self._files_changed = False
 
-    def _text(self, spec: Rendered, template: Template) -> str:
+    def _text(self, spec: TemplateSettings, template: Template) -> str:
         try:
             return template.render()
         except TemplateError as error:
             name = spec.destination or spec.variable
             raise LocalError(f"the template for {name}: {error}", field="template") from None
 
-    def _write_file(self, spec: Rendered, text: str) -> bool:
+    def _write_file(self, spec: TemplateSettings, text: str) -> bool:
         path = Path(spec.destination)
         changed = files.write(
             path,

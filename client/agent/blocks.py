@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common.durations import parse_seconds
-from holdfast.common.hcl import Body, Item, Lines, Misplaced, Value, parse
+from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 
 _ALTERNATIVES: Mapping[str, str] = {
     "cache.persist": "new leases are obtained after each start",
@@ -24,7 +24,7 @@ _ALTERNATIVES: Mapping[str, str] = {
 """The suggested alternative for each unsupported setting."""
 
 
-class Wrong(Exception):
+class InvalidValue(Exception):
     """A value has the wrong type. The message describes the expected value."""
 
 
@@ -34,7 +34,7 @@ _TRUTH = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": F
 def text(value: Any) -> str:
     """Parse a string."""
     if not isinstance(value, str):
-        raise Wrong("a string")
+        raise InvalidValue("a string")
     return value
 
 
@@ -42,7 +42,7 @@ def boolean(value: Any) -> bool:
     """Parse a boolean. As in Vault, 1, 0 and quoted forms are accepted."""
     result = _TRUTH.get(str(value).lower()) if isinstance(value, str | int) else None
     if result is None:
-        raise Wrong("true or false")
+        raise InvalidValue("true or false")
     return result
 
 
@@ -50,14 +50,14 @@ def number(value: Any) -> float:
     """Parse a non-negative number."""
     if isinstance(value, int | float) and not isinstance(value, bool) and value >= 0:
         return value
-    raise Wrong("a number")
+    raise InvalidValue("a number")
 
 
 def duration(value: Any) -> float:
     """Parse a duration into seconds."""
     result = parse_seconds(str(value)) if isinstance(value, str | int | float) else None
     if result is None:
-        raise Wrong('a duration, such as "5m"')
+        raise InvalidValue('a duration, such as "5m"')
     return float(result)
 
 
@@ -72,7 +72,7 @@ def mode(value: Any) -> int:
     elif isinstance(value, int) and value not in _MEANT_OCTAL:
         result = value
     if not 0 <= result <= 0o777:
-        raise Wrong('a mode, such as "0640"')
+        raise InvalidValue('a mode, such as "0640"')
     return result
 
 
@@ -82,7 +82,7 @@ def strings(value: Any) -> str | list[str]:
         return value
     if isinstance(value, list) and value and all(isinstance(element, str) for element in value):
         return value if len(value) > 1 or " " not in value[0] else value[0]
-    raise Wrong('a command, such as ["systemctl", "reload", "app"]')
+    raise InvalidValue('a command, such as ["systemctl", "reload", "app"]')
 
 
 Setting = tuple[str, Callable[[Any], Any]]
@@ -97,7 +97,7 @@ class Blocks:
         self._problems: list[tuple[int, str]] = []
         try:
             self._body = parse(source)
-        except Misplaced as error:
+        except HclError as error:
             line, column = self._lines.place(error.at)
             raise LocalError(
                 f"the configuration: line {line}, column {column}: {error.what}.", field="config"
@@ -141,7 +141,7 @@ class Block:
                 continue  # configuration generators emit empty values
             try:
                 result[name] = read(_plain(item.value))
-            except Wrong as wrong:
+            except InvalidValue as wrong:
                 self._blocks.refuse(item.at, f"{self._named(item.key)} must be {wrong}")
         return result
 

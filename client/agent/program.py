@@ -14,8 +14,8 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 
-from holdfast.client.agent.settings import Program, Rendered
-from holdfast.client.foreground import ignoring, is_in_front
+from holdfast.client.agent.settings import Program, TemplateSettings
+from holdfast.client.foreground import ignoring, is_in_foreground
 from holdfast.client.local_errors import LocalError
 
 log = logging.getLogger("holdfast.agent")
@@ -85,7 +85,7 @@ class Child:
     def ends(self, number: int) -> None:
         """Prevent further starts after a termination signal. Call this from the signal handler."""
         self._terminating = True
-        self._already_signalled = number == signal.SIGINT and not self._program.grouped and is_in_front()
+        self._already_signalled = number == signal.SIGINT and not self._program.grouped and is_in_foreground()
 
     def stop(self) -> None:
         """Stop the program, and kill it after STOP_S."""
@@ -127,7 +127,7 @@ class Child:
             self._ended()
 
 
-def carry_out(one: Rendered) -> None:
+def run_template_command(one: TemplateSettings) -> None:
     """Run a template's command after its file changed. A failure is only logged, since the file is correct."""
     shell = isinstance(one.command, str)
     try:

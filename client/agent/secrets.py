@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 from holdfast.client.cache_watch_plan import WATCHED_MAX
-from holdfast.client.renewal import PASSING, RENEW_AT
+from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
 from holdfast.client.results import KvEventKind, LogicalResponse
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.proto.errors import (
@@ -209,7 +209,7 @@ class Secrets:
             data = {"lease_id": entry.lease_id, "increment": int(entry.lease_s)}
             response = self._request(self._client.logical.write, "sys/leases/renew", data)
         except HoldfastError as error:
-            if isinstance(error, PASSING) and self._clock() + RETRY_S < entry.ends_s:
+            if isinstance(error, TRANSIENT_ERRORS) and self._clock() + RETRY_S < entry.ends_s:
                 entry.due_s = self._clock() + RETRY_S  # still valid: retry when the cluster is back
                 return True
             log.info("a lease was not renewed, so its secret is read again: %s", error.message)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holdfast.client.agent.blocks import Block, Blocks, boolean, duration, mode, number, strings, text
-from holdfast.client.agent.proxy.settings import Lends, Proxying, proxying
+from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ProxySettings, proxying
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class Sink:
 
 
 @dataclass(frozen=True)
-class Rendered:
+class TemplateSettings:
     """A template and its destination.
 
     source, contents: the template's file, or its inline text.
@@ -88,9 +88,9 @@ class AgentSettings:
     client: Mapping[str, Any] = field(default_factory=dict)
     method: Method | None = None
     sinks: Sequence[Sink] = ()
-    templates: Sequence[Rendered] = ()
+    templates: Sequence[TemplateSettings] = ()
     program: Program | None = None
-    proxy: Proxying = field(default_factory=Proxying)
+    proxy: ProxySettings = field(default_factory=ProxySettings)
     pid_file: str = ""
     once: bool = False
     log_level: str = "info"
@@ -177,7 +177,7 @@ def read(source: str) -> AgentSettings:
     )
     if method is None and sinks:
         blocks.refuse(None, "auto_auth.sink needs an auto_auth.method")
-    if method is None and proxy.lends is not Lends.NEVER:
+    if method is None and proxy.lends is not AutoAuthTokenMode.NEVER:
         blocks.refuse(None, "use_auto_auth_token needs an auto_auth.method to supply the token")
     if any(template.variable for template in templates) and program is None:
         blocks.refuse(None, "env_template needs an exec block, whose program gets the variables")
@@ -215,8 +215,8 @@ def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
     return method, sinks
 
 
-def _templates(top: Block) -> list[Rendered]:
-    templates: list[Rendered] = []
+def _templates(top: Block) -> list[TemplateSettings]:
+    templates: list[TemplateSettings] = []
     for block in top.blocks("template"):
         values = block.settings(_TEMPLATE)
         for exec_block in block.blocks("exec", most=1):
@@ -226,19 +226,19 @@ def _templates(top: Block) -> list[Rendered]:
             block.refuse("destination is missing")
         _check_source(block, values)
         block.ends("wait")  # changes are always written immediately, one file at a time
-        templates.append(Rendered(**values))
+        templates.append(TemplateSettings(**values))
     return templates
 
 
-def _variables(top: Block) -> list[Rendered]:
-    templates: list[Rendered] = []
+def _variables(top: Block) -> list[TemplateSettings]:
+    templates: list[TemplateSettings] = []
     for block in top.blocks("env_template"):
         values = block.settings(_VARIABLE)
         if not block.label or "=" in block.label or "\0" in block.label:
             block.refuse("the variable's name is missing")
         _check_source(block, values)
         block.ends()
-        templates.append(Rendered(**values, variable=block.label))
+        templates.append(TemplateSettings(**values, variable=block.label))
     return templates
 
 

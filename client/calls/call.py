@@ -118,7 +118,7 @@ def moment(message: Any, name: str) -> datetime | None:
     return _EPOCH + timedelta(0, stamp.seconds, stamp.nanos // 1000)
 
 
-def counted(value: object, *, name: str, bits: int = 64) -> int | None:
+def check_unsigned(value: object, *, name: str, bits: int = 64) -> int | None:
     """Return `value` if it is None or fits an unsigned field of `bits` bits. Raises LocalError otherwise."""
     if value is None:
         return None

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any
 
-from holdfast.client.calls.call import Call, Service, counted, result, text
+from holdfast.client.calls.call import Call, Service, check_unsigned, result, text
 from holdfast.client.grpc_errors import LocalError
 from holdfast.client.key_results import (
     KeyStatus,
@@ -32,8 +32,8 @@ def rekey_init(
 ) -> Call[RekeyStatus]:
     """Build the call that starts a rekey."""
     request = pb.RekeyInitRequest(
-        secret_shares=counted(shares, name="shares", bits=32) or 0,
-        secret_threshold=counted(threshold, name="threshold", bits=32) or 0,
+        secret_shares=check_unsigned(shares, name="shares", bits=32) or 0,
+        secret_threshold=check_unsigned(threshold, name="threshold", bits=32) or 0,
         skip_verification=not verify,
         pgp_keys=[text(key, name="pgp_keys") for key in pgp_keys],
         age_recipients=[text(key, name="age_recipients") for key in age_recipients],
@@ -115,10 +115,10 @@ def configure_rotation(
     """Build the call that updates the rotation settings that are not None."""
     request = pb.ConfigureRotationRequest(
         interval_seconds=None if interval is None else int(interval.total_seconds()),
-        max_encryptions=counted(max_encryptions, name="max_encryptions"),
+        max_encryptions=check_unsigned(max_encryptions, name="max_encryptions"),
         reencrypt=reencrypt,
-        rate=counted(rate, name="rate", bits=32),
-        keep_terms=counted(keep_terms, name="keep_terms", bits=32),
+        rate=check_unsigned(rate, name="rate", bits=32),
+        keep_terms=check_unsigned(keep_terms, name="keep_terms", bits=32),
     )
     return _SERVICE.call("ConfigureRotation", _keys, Effect.ONCE, request)
 

@@ -8,7 +8,7 @@ from typing import Any, TypeVar, cast
 
 from google.protobuf.duration_pb2 import Duration
 
-from holdfast.client.calls.call import Call, counted, decode_object, encode_object, moment, text
+from holdfast.client.calls.call import Call, check_unsigned, decode_object, encode_object, moment, text
 from holdfast.client.grpc_errors import LocalError
 from holdfast.client.results import KeyPage, KvEvent, KvEventKind, KvMetadata, KvSecret, KvVersion
 from holdfast.client.retry import Effect
@@ -25,19 +25,19 @@ T = TypeVar("T")
 
 def put(mount: str, path: str, data: Mapping[str, Any], cas: int | None) -> Call[KvVersion]:
     """Build the call that writes a new version."""
-    request = pb.PutRequest(**_location(mount, path), data=encode_object(data), cas=counted(cas, name="cas"))
+    request = pb.PutRequest(**_location(mount, path), data=encode_object(data), cas=check_unsigned(cas, name="cas"))
     return Call(_SERVICE + "Put", request, pb.PutResponse, _written, Effect.WRITE)
 
 
 def patch(mount: str, path: str, data: Mapping[str, Any], cas: int | None) -> Call[KvVersion]:
     """Build the call that applies a JSON merge patch to the current version."""
-    request = pb.PatchRequest(**_location(mount, path), data=encode_object(data), cas=counted(cas, name="cas"))
+    request = pb.PatchRequest(**_location(mount, path), data=encode_object(data), cas=check_unsigned(cas, name="cas"))
     return Call(_SERVICE + "Patch", request, pb.PatchResponse, _written, Effect.WRITE)
 
 
 def get(mount: str, path: str, version: int, *, stale: bool) -> Call[KvSecret]:
     """Build the call that reads a version; 0 means the current one."""
-    request = pb.GetRequest(**_location(mount, path), version=counted(version, name="version") or 0)
+    request = pb.GetRequest(**_location(mount, path), version=check_unsigned(version, name="version") or 0)
     return Call(_SERVICE + "Get", request, pb.GetResponse, _secret, Effect.READ, stale=stale)
 
 
@@ -61,7 +61,7 @@ def get_many(
     requests = []
     for item in _reject_string(paths, "paths"):
         path, version = (item, 0) if isinstance(item, str) else item
-        requests.append(pb.GetRequest(**_location(mount, path), version=counted(version, name="version") or 0))
+        requests.append(pb.GetRequest(**_location(mount, path), version=check_unsigned(version, name="version") or 0))
     return [
         Call(
             _SERVICE + "BatchGet",
@@ -88,7 +88,7 @@ def list_page(
     """Build the call that lists one page of keys."""
     request = pb.ListRequest(
         **_location(mount, path),
-        page_size=counted(page_size, name="page_size", bits=32) or 0,
+        page_size=check_unsigned(page_size, name="page_size", bits=32) or 0,
         page_token=page_token,
         recursive=recursive,
         filtered=filtered,
@@ -138,7 +138,7 @@ def write_metadata(
         after.FromTimedelta(delete_version_after)
     request = pb.WriteMetadataRequest(
         **_location(mount, path),
-        max_versions=counted(max_versions, name="max_versions", bits=32),
+        max_versions=check_unsigned(max_versions, name="max_versions", bits=32),
         cas_required=cas_required,
         delete_version_after=after,
         custom_metadata={
@@ -166,7 +166,7 @@ def watch(mount: str, paths: Iterable[str], folders: Iterable[str], since: int, 
         mount=_location(mount, "")["mount"],
         paths=[text(path, name="paths").strip("/") for path in _reject_string(paths, "paths")],
         folders=[text(folder, name="folders").strip("/") for folder in _reject_string(folders, "folders")],
-        since_revision=counted(since, name="since") or 0,
+        since_revision=check_unsigned(since, name="since") or 0,
         heartbeat=heartbeat,
     )
     if not request.paths and not request.folders:
@@ -196,7 +196,7 @@ def _location(mount: str, path: str) -> dict[str, str]:
 
 
 def _versions(versions: Sequence[int]) -> list[int]:
-    checked = [counted(version, name="versions") for version in versions]
+    checked = [check_unsigned(version, name="versions") for version in versions]
     if 0 in checked or None in checked:
         raise LocalError("version numbers start at 1.", field="versions")
     return [version for version in checked if version]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from holdfast.client.calls.call import Call, Service, counted, result, text
+from holdfast.client.calls.call import Call, Service, check_unsigned, result, text
 from holdfast.client.retry import Effect
 from holdfast.client.seal_provider_results import (
     MemberSealProviders,
@@ -24,7 +24,7 @@ def add(name: str, kind: str, priority: int, parameters: Mapping[str, str]) -> C
     request = pb.AddSealProviderRequest(
         name=text(name, name="name"),
         type=text(kind, name="type"),
-        priority=counted(priority, name="priority", bits=32) or 0,
+        priority=check_unsigned(priority, name="priority", bits=32) or 0,
         parameters={text(key, name="parameters"): text(value, name=key) for key, value in parameters.items()},
     )
     return _SERVICE.call("AddSealProvider", _added, Effect.ONCE, request)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from holdfast.client.calls.call import Call, Service, counted, moment, result, text
+from holdfast.client.calls.call import Call, Service, check_unsigned, moment, result, text
 from holdfast.client.calls.seal_provider import healths
 from holdfast.client.grpc_errors import LocalError
 from holdfast.client.operator_results import (
@@ -27,8 +27,8 @@ def init(shares: int, threshold: int) -> Call[InitResult]:
     returned only once.
     """
     request = pb.InitRequest(
-        secret_shares=counted(shares, name="shares", bits=32) or 0,
-        secret_threshold=counted(threshold, name="threshold", bits=32) or 0,
+        secret_shares=check_unsigned(shares, name="shares", bits=32) or 0,
+        secret_threshold=check_unsigned(threshold, name="threshold", bits=32) or 0,
     )
     return _SERVICE.call("Init", _init_result, Effect.ONCE, request)
 

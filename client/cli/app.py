@@ -18,8 +18,8 @@ import click
 from click.shell_completion import CompletionItem
 
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.data import FILE_BYTES_MAX, GivenData, decode_text, parse_data
-from holdfast.client.cli.errors import Declined, InPlaceOfAnswer
+from holdfast.client.cli.data import FILE_BYTES_MAX, ParsedData, decode_text, parse_data
+from holdfast.client.cli.errors import Declined, ReplacementOutput
 from holdfast.client.cli.output import Format, raw, to_json, to_yaml
 from holdfast.client.cli.text import input_line
 from holdfast.client.config import TOKEN_FILE_NAME, ClientConfig, lookup
@@ -194,7 +194,7 @@ class App:
         """Whether the user can be prompted."""
         return _can_prompt()
 
-    def data(self, arguments: tuple[str, ...]) -> GivenData:
+    def data(self, arguments: tuple[str, ...]) -> ParsedData:
         """Parse data arguments, and warn about secrets that are visible on the command line."""
         parsed = parse_data(arguments, read_input=InputReader().read)
         if parsed.marked:
@@ -342,7 +342,7 @@ class _Common(click.Command):
         """Run the command, or print the request or the wrapping token that replaces its output."""
         try:
             return super().invoke(ctx)
-        except InPlaceOfAnswer as instead:
+        except ReplacementOutput as instead:
             instead.show(ctx.ensure_object(App), str(ctx.params.get("field") or ""))
             return None
 
@@ -439,7 +439,7 @@ class Group(_Common, click.Group):
 SETTINGS = {"help_option_names": ["-h", "--help"]}
 pass_app = click.make_pass_decorator(App, ensure=True)
 yes_option = click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
-unasked_option = click.option(
+ignored_yes_option = click.option(
     "--yes", is_flag=True, expose_value=False, hidden=True, help="No effect: this command does not prompt."
 )
 field_option = click.option("--field", default="", metavar="NAME", help="Print only the raw value of this field.")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.audit_chain import Chains
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
@@ -50,7 +50,7 @@ def enable(app: App, type_: str, options: tuple[str, ...], path: str, descriptio
 
 @audit.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.audit_devices)
-@unasked_option
+@ignored_yes_option
 @pass_app
 def disable(app: App, path: str) -> None:
     """Disable an audit device on every node.

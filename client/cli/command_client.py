@@ -9,7 +9,7 @@ from typing import Any, TypeVar, cast
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.api_requests import ApiRequest, request_of
-from holdfast.client.cli.responses import AnswerWrapped, RequestShown
+from holdfast.client.cli.responses import RequestShown, ResponseWrapped
 from holdfast.client.config import ClientConfig
 from holdfast.client.results import LogicalResponse
 from holdfast.client.sync import Client
@@ -56,7 +56,7 @@ class CommandClient(Client):
                 for warning in response.warnings:
                     self._caution(warning)
             if response.wrap_info is not None:
-                raise AnswerWrapped(response)
+                raise ResponseWrapped(response)
         return cast("T", response)
 
     def _takes_sudo(self, request: ApiRequest) -> bool:

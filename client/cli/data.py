@@ -23,7 +23,7 @@ _SENSITIVE_KEY = re.compile(
 
 
 @dataclass(frozen=True)
-class GivenData:
+class ParsedData:
     """Parsed data arguments.
 
     exposed: keys that look secret and whose values were on the command line.
@@ -35,7 +35,7 @@ class GivenData:
     marked: tuple[str, ...] = ()
 
 
-def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) -> GivenData:
+def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) -> ParsedData:
     """Parse data arguments into an object.
 
     Values are literal, except that `@name` reads a file, `-` calls `read_input(key)`, and a leading backslash escapes
@@ -62,7 +62,7 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
                 marked.append(key)
             repeated.setdefault(key, []).append(text)
     _merge(members, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
-    return GivenData(members, tuple(dict.fromkeys(exposed)), tuple(marked))
+    return ParsedData(members, tuple(dict.fromkeys(exposed)), tuple(marked))
 
 
 def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:

@@ -117,7 +117,7 @@ class Screen(Protocol):
     def show_field(self, members: Mapping[str, object], name: str) -> None: ...
 
 
-class InPlaceOfAnswer(Exception):
+class ReplacementOutput(Exception):
     """Ends a command early and replaces its normal output."""
 
     def show(self, app: Screen, field: str) -> None:

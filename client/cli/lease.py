@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.logical import show_answer
+from holdfast.client.cli.logical import show_response
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound
@@ -36,7 +36,7 @@ def lookup(app: App, lease_id: str) -> None:
     """
     with app.client() as client:
         response = client.logical.write("sys/leases/lookup", {"lease_id": lease_id})
-    show_answer(app, response, "")
+    show_response(app, response, "")
 
 
 @lease.command(cls=Command, context_settings=SETTINGS)
@@ -54,7 +54,7 @@ def renew(app: App, lease_id: str, increment: str) -> None:
     parameters = {"lease_id": lease_id} | ({"increment": increment} if increment else {})
     with app.client() as client:
         response = client.logical.write("sys/leases/renew", parameters)
-    show_answer(app, response, "")
+    show_response(app, response, "")
 
 
 @lease.command(cls=Command, context_settings=SETTINGS)
@@ -62,7 +62,7 @@ def renew(app: App, lease_id: str, increment: str) -> None:
 @click.option("--prefix", is_flag=True, help="Revoke all leases and tokens issued under this path.")
 @click.option("--force", is_flag=True, help="With -prefix: remove the leases even if revoking their secrets fails.")
 @click.option("--sync", is_flag=True, help="Wait for the revocation instead of queuing it on the leader.")
-@unasked_option
+@ignored_yes_option
 @pass_app
 def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> None:  # noqa: FBT001
     """Revoke a lease, or all leases under a prefix.
@@ -91,4 +91,4 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> No
     if tokens is not None:
         app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
         return
-    show_answer(app, response, "", done="Revoked." if sync else "Revocation queued.")
+    show_response(app, response, "", done="Revoked." if sync else "Revocation queued.")

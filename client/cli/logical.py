@@ -42,7 +42,7 @@ def read(app: App, path: str, data: tuple[str, ...], field: str) -> None:
         response = client.logical.read(path, parameters)
     if response.data is None:
         raise NotFound("no data exists at this path.")
-    show_answer(app, response, field)
+    show_response(app, response, field)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -66,7 +66,7 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
     parameters = app.data(data).members
     with app.client() as client, _kv_path_hint(app, client, path, "put"):
         response = client.logical.write(path, parameters)
-    show_answer(app, response, field, done="Written.")
+    show_response(app, response, field, done="Written.")
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -88,7 +88,7 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     parameters = app.data(data).members
     with app.client() as client, _kv_path_hint(app, client, path, "patch"):
         response = client.logical.patch(path, parameters)
-    show_answer(app, response, field, done="Changed.")
+    show_response(app, response, field, done="Changed.")
 
 
 @click.command("list", cls=Command, context_settings=SETTINGS)
@@ -128,7 +128,7 @@ def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     parameters = app.data(data).members
     with app.client() as client, _kv_path_hint(app, client, path, "delete"):
         response = client.logical.delete(path, parameters)
-    show_answer(app, response, field, done="Deleted.")
+    show_response(app, response, field, done="Deleted.")
 
 
 @contextmanager
@@ -163,7 +163,7 @@ def path_of_api(app: App, client: Client, path: str, *, listed: bool = False) ->
 _KV2_PREFIXES = ("config/", "data/", "delete/", "destroy/", "metadata/", "subkeys/", "undelete/")
 
 
-def show_answer(app: App, answer: LogicalResponse, field: str, *, done: str = "") -> None:
+def show_response(app: App, answer: LogicalResponse, field: str, *, done: str = "") -> None:
     """Print an engine's response. `done` is the message for a response without data."""
     if answer.auth:  # a login
         show_auth(app, answer, field)

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, InputReader, pass_app, unasked_option, yes_option
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, InputReader, ignored_yes_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.output import pairs, table
@@ -126,7 +126,7 @@ def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", default="", shell_complete=completers.namespaces)
-@unasked_option
+@ignored_yes_option
 @pass_app
 def lock(app: App, path: str) -> None:
     """Lock a namespace and its descendants.

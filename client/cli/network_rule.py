@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.output import pairs, table
 from holdfast.proto.errors import HoldfastError
@@ -129,7 +129,7 @@ def promote(app: App, name: str, force: bool) -> None:  # noqa: FBT001
 @network_rule.command(cls=Command, context_settings=SETTINGS)
 @click.argument("name")
 @_force
-@unasked_option
+@ignored_yes_option
 @pass_app
 def remove(app: App, name: str, force: bool) -> None:  # noqa: FBT001
     """Remove a network rule.
@@ -177,7 +177,7 @@ def report(app: App) -> int:
     metavar="DURATION",
     help="How long to suspend the rules; at most 24h.",
 )
-@unasked_option
+@ignored_yes_option
 @pass_app
 def break_glass(app: App, reason: str, duration: str) -> None:
     """Suspend all network rules temporarily.

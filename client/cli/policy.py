@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, decode_text
 from holdfast.client.cli.logical import path_of_api
@@ -111,7 +111,7 @@ def fmt(app: App, file: str) -> None:
 
 @policy.command(cls=Command, context_settings=SETTINGS)
 @click.argument("name", shell_complete=completers.policies)
-@unasked_option
+@ignored_yes_option
 @pass_app
 def delete(app: App, name: str) -> None:
     """Delete a policy.

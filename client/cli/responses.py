@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.errors import InPlaceOfAnswer, Screen
+from holdfast.client.cli.errors import ReplacementOutput, Screen
 from holdfast.client.cli.output import pairs
 from holdfast.client.results import LogicalResponse
 
@@ -21,7 +21,7 @@ _WRAPPING = {
 }
 
 
-class AnswerWrapped(InPlaceOfAnswer):
+class ResponseWrapped(ReplacementOutput):
     """Replaces a command's output with the wrapping token of its wrapped response."""
 
     def __init__(self, response: LogicalResponse) -> None:
@@ -38,7 +38,7 @@ class AnswerWrapped(InPlaceOfAnswer):
             app.show(envelope(self._response), lambda: pairs(rows))
 
 
-class RequestShown(InPlaceOfAnswer):
+class RequestShown(ReplacementOutput):
     """Replaces a command's output with its unsent request."""
 
     def __init__(self, text: str) -> None:

@@ -19,10 +19,10 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.kv.paths import Place, locate
-from holdfast.client.foreground import ignored, ignoring, is_in_front, stop_along
+from holdfast.client.cli.kv.paths import SecretLocation, locate
+from holdfast.client.foreground import ignored, ignoring, is_in_foreground, mirror_stops
 from holdfast.client.local_errors import LocalError
-from holdfast.client.parent_watch import WatcherGone, end_with_me
+from holdfast.client.parent_watch import WatcherGone, kill_on_exit
 from holdfast.client.renewal import RENEW_AT, keep_token
 from holdfast.common import json_codec
 from holdfast.common.clock import elapsed_s
@@ -67,7 +67,7 @@ TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH, signal.SIGTS
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
-class Wanted(NamedTuple):
+class EnvBinding(NamedTuple):
     """An environment variable and its source. An empty `field` exports every field as its own variable."""
 
     variable: str
@@ -112,7 +112,7 @@ def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: st
       holdfast run -env=PGPASSWORD=secret/myapp/db#password -- psql -h db.example.com
       DB_PASSWORD='holdfast://secret/myapp/db#password' holdfast run -on-change=restart -- ./app
     """
-    bindings = [*_references(app.environment), *(Wanted("", path, "") for path in whole), *map(_single, single)]
+    bindings = [*_references(app.environment), *(EnvBinding("", path, "") for path in whole), *map(_single, single)]
     if not bindings:
         raise LocalError(
             "no secret was specified. Add -secret=PATH, -env=NAME=PATH#FIELD, or a variable whose value"
@@ -141,24 +141,24 @@ def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: st
         return _Supervisor(app, secrets, read, news, command, on_change).run_until_exit(variables)
 
 
-def _references(environment: Mapping[str, str]) -> Iterable[Wanted]:
+def _references(environment: Mapping[str, str]) -> Iterable[EnvBinding]:
     for name, value in environment.items():
         if value.startswith(SCHEME):
             path, _, field = value.removeprefix(SCHEME).partition("#")
             if not path.strip("/") or not field:
                 raise LocalError(f"{name} must be {SCHEME}PATH#FIELD.", field=name)
-            yield Wanted(name, path, field)
+            yield EnvBinding(name, path, field)
 
 
-def _single(text: str) -> Wanted:
+def _single(text: str) -> EnvBinding:
     name, _, rest = text.partition("=")
     path, _, field = rest.partition("#")
     if not _NAME.fullmatch(name) or not path.strip("/") or not field:
         raise LocalError("-env must be NAME=PATH#FIELD.", field="env")
-    return Wanted(name, path, field)
+    return EnvBinding(name, path, field)
 
 
-def _read(secrets: Secrets, places: Mapping[str, Place], bindings: Sequence[Wanted]) -> dict[str, str]:
+def _read(secrets: Secrets, places: Mapping[str, SecretLocation], bindings: Sequence[EnvBinding]) -> dict[str, str]:
     """Read the secrets and return the variables. An explicitly named variable overrides a field of the same name.
 
     Raises the error of a failed read, NotFound for a missing field, and LocalError for a field that cannot be a
@@ -293,7 +293,7 @@ class _Supervisor:
         except OSError as error:
             raise LocalError(f"cannot run {self._command[0]}: {error.strerror}.", field="command") from None
         with contextlib.suppress(WatcherGone, OSError):  # some sandboxes have no pidfds
-            end_with_me(process.pid)
+            kill_on_exit(process.pid)
         self._replacing = False
         if self._ended:
             process.send_signal(self._ended)
@@ -301,7 +301,7 @@ class _Supervisor:
         return process
 
     def _wait(self, process: subprocess.Popen[bytes]) -> None:
-        stop_along(process)
+        mirror_stops(process)
         process.wait()
         self._wakeup.set()
 
@@ -337,7 +337,7 @@ class _Supervisor:
     def _forward_signal(self, number: int, _frame: object) -> None:
         if number == signal.SIGTERM or (self._replacing and number in (signal.SIGINT, signal.SIGQUIT)):
             self._ended = number
-        if number in TERMINAL_SIGNALS and is_in_front():
+        if number in TERMINAL_SIGNALS and is_in_foreground():
             return  # the terminal already sent it to the program
         if not self._replacing and self._process is not None and self._process.poll() is None:
             self._process.send_signal(number)

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, hidden, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, hidden, ignored_yes_option, pass_app
 from holdfast.client.cli.auth_output import show_auth
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
@@ -184,7 +184,7 @@ def renew(app: App, named: str | None, accessor: str, increment: str, field: str
     default="tree",
     help="Whether child tokens are revoked too (tree) or kept (orphan).",
 )
-@unasked_option
+@ignored_yes_option
 @pass_app
 def revoke(
     app: App,

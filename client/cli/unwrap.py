@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, field_option, pass_app
-from holdfast.client.cli.logical import show_answer
+from holdfast.client.cli.logical import show_response
 from holdfast.client.cli.text import input_line
 from holdfast.client.config import checked_token
 
@@ -30,4 +30,4 @@ def unwrap(app: App, named: str | None, field: str) -> None:
     alone = not wrapping_token or not current_token or wrapping_token == current_token
     with app.client(wrap_ttl_s=0, **({"token": wrapping_token} if wrapping_token and alone else {})) as client:
         response = client.logical.write("sys/wrapping/unwrap", None if alone else {"token": wrapping_token})
-    show_answer(app, response, field)
+    show_response(app, response, field)

@@ -12,7 +12,7 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError, NoRegionError
 
 from holdfast.client.local_errors import LocalError
-from holdfast.client.migration.cloud import Names, settings
+from holdfast.client.migration.cloud import CloudSelection, settings
 from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
 from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
@@ -26,7 +26,7 @@ NOTE = "aws:"
 class AwsSource:
     """A `Source` for AWS Secrets Manager. `client` is a boto3 Secrets Manager client."""
 
-    def __init__(self, client: Any, names: Names) -> None:
+    def __init__(self, client: Any, names: CloudSelection) -> None:
         self._client = client
         self._names = names
         self._known: dict[str, Mapping[str, Any]] = {}

@@ -16,7 +16,7 @@ from azure.core.exceptions import (
     ServiceResponseError,
 )
 
-from holdfast.client.migration.cloud import Names, settings
+from holdfast.client.migration.cloud import CloudSelection, settings
 from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
 from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
@@ -28,7 +28,7 @@ NOTE = "azure:"
 class AzureSource:
     """A `Source` for Azure Key Vault. `client` is the vault's SecretClient."""
 
-    def __init__(self, client: Any, names: Names) -> None:
+    def __init__(self, client: Any, names: CloudSelection) -> None:
         self._client = client
         self._names = names
 

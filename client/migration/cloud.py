@@ -17,7 +17,7 @@ NO_VALUE = "-"
 
 
 @dataclass(frozen=True)
-class Names:
+class CloudSelection:
     """Which secrets are copied, and where to.
 
     prefix: the name prefix of the selected secrets.

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from holdfast.client.scanning.names import can_be_secret, tells
-from holdfast.client.scanning.tokens import Spot
+from holdfast.client.scanning.names import can_be_secret, is_sensitive_name
+from holdfast.client.scanning.tokens import SecretMatch
 
 _NAME = r"(?P<name>[A-Za-z_][\w.-]{0,100})"
 _SIGN = r"(?:=>|:=|:-|=|:)"
@@ -83,7 +83,7 @@ _LINE_BEGINS = re.compile(r"(?:^|\n)[ \t-]*(?:(?:export|set|ENV|ARG)[ \t]+)?$")
 _INLINE_END = re.compile(r"[;&][A-Za-z][\w ]{0,40}=.*|[\"'`,;}\])]+$")
 
 
-def assignments(text: str, *, in_code: bool = False, netrc: bool = False) -> Iterator[Spot]:
+def assignments(text: str, *, in_code: bool = False, netrc: bool = False) -> Iterator[SecretMatch]:
     """Yield the values that are assigned to sensitive names.
 
     in_code: consider only quoted values.
@@ -91,14 +91,14 @@ def assignments(text: str, *, in_code: bool = False, netrc: bool = False) -> Ite
     """
     for before, value, word_ok in _NETRC if netrc else _CODE if in_code else _SETTINGS:
         for match in before.finditer(text):
-            if tells(match["name"]) and (found := value.match(text, match.end())):
+            if is_sensitive_name(match["name"]) and (found := value.match(text, match.end())):
                 group = found.lastgroup
                 assert group is not None
                 start, word = found.start(group), found[group]
                 if group == "bare":
                     word = _bare(text, match.start("name"), start, word)
                 if can_be_secret(match["name"], word, in_code=in_code, word_ok=word_ok):
-                    yield Spot(start, start + len(word), "secret by its name", match["name"])
+                    yield SecretMatch(start, start + len(word), "secret by its name", match["name"])
 
 
 def _bare(text: str, name: int, start: int, word: str) -> str:

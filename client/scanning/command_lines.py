@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from holdfast.client.scanning.names import can_be_secret
-from holdfast.client.scanning.tokens import Spot
+from holdfast.client.scanning.tokens import SecretMatch
 
 _REST = r"[^\n]{0,300}?\s"
 _VALUE = r"(?P<value>[^\s\"'|;&]{1,1000})"
@@ -24,11 +24,11 @@ _FORMS = (
 """Pairs of a case-insensitive keyword, used as a fast prefilter, and a pattern."""
 
 
-def command_lines(text: str) -> Iterator[Spot]:
+def command_lines(text: str) -> Iterator[SecretMatch]:
     """Yield the credentials in known commands and headers."""
     lowered = text.lower()
     for word, form in _FORMS:
         if word.lower() in lowered:
             for match in form.finditer(text):
                 if can_be_secret("password", match["value"]):
-                    yield Spot(match.start("value"), match.end("value"), "secret of a command line")
+                    yield SecretMatch(match.start("value"), match.end("value"), "secret of a command line")

@@ -44,7 +44,7 @@ _PATH = re.compile(r"(?:~|\.{1,2}|[A-Za-z]:)?(?:[/\\][A-Za-z.][\w.-]{0,40}){2,20
 
 
 @lru_cache(maxsize=10_000)
-def tells(name: str) -> bool:
+def is_sensitive_name(name: str) -> bool:
     """Return whether a name indicates that its value is a secret."""
     plain = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name).lower()
     return bool(_SENSITIVE.search(plain)) and not _DESCRIPTIVE.search(plain) and not _NOT_SECRET.search(plain)

@@ -7,7 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
-from holdfast.client.scanning.tokens import Spot
+from holdfast.client.scanning.tokens import SecretMatch
 
 BITS_MIN = 4.3
 """The minimum Shannon entropy per character. 40 random base64 characters have about 4.8; words have less than 4."""
@@ -23,7 +23,7 @@ _NO_KEY = re.compile(
 _KNOWN = re.compile(r"abcdef|012345|uvwxyz|zyxwvu|example", re.IGNORECASE)
 
 
-def random_strings(text: str) -> Iterator[Spot]:
+def random_strings(text: str) -> Iterator[SecretMatch]:
     """Yield quoted high-entropy strings that mix upper case, lower case and digits."""
     for match in _QUOTED.finditer(text):
         value = match["value"]
@@ -36,7 +36,7 @@ def random_strings(text: str) -> Iterator[Spot]:
             continue
         begin = max(text.rfind("\n", 0, match.start()) + 1, match.start() - 200)
         if not _NO_KEY.search(text, begin, match.start()):
-            yield Spot(match.start("value"), match.end("value"), "random string")
+            yield SecretMatch(match.start("value"), match.end("value"), "random string")
 
 
 def _bits(value: str) -> float:

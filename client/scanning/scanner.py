@@ -12,7 +12,7 @@ from pathlib import PurePath
 from holdfast.client.scanning.assignments import assignments
 from holdfast.client.scanning.command_lines import command_lines
 from holdfast.client.scanning.randomness import random_strings
-from holdfast.client.scanning.tokens import Spot, tokens
+from holdfast.client.scanning.tokens import SecretMatch, tokens
 
 ALLOWED = re.compile(r"holdfast:allow|gitleaks:allow|pragma: allowlist secret", re.IGNORECASE)
 """Comments that allow the secrets on a line, including those of other scanners."""
@@ -92,9 +92,9 @@ def by_name(found: Sequence[Finding]) -> Mapping[str, str]:
     return data
 
 
-def _merge_overlaps(spots: Sequence[Spot]) -> Iterator[Spot]:
+def _merge_overlaps(spots: Sequence[SecretMatch]) -> Iterator[SecretMatch]:
     """Merge overlapping matches. The first, most specific kind wins, and takes a name from the others."""
-    chosen: list[Spot] = []
+    chosen: list[SecretMatch] = []
     for spot in spots:
         same = next((n for n, other in enumerate(chosen) if spot.start < other.end and other.start < spot.end), None)
         if same is None:
@@ -104,7 +104,7 @@ def _merge_overlaps(spots: Sequence[Spot]) -> Iterator[Spot]:
     return iter(sorted(chosen))
 
 
-def _unescaped(text: str, spot: Spot) -> str:
+def _unescaped(text: str, spot: SecretMatch) -> str:
     """Return the value with the escapes of a double-quoted string resolved."""
     value = text[spot.start : spot.end]
     if "\\" in value and (spot.kind == "private key" or text[spot.start - 1 : spot.start] == '"'):

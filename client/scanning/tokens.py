@@ -9,7 +9,7 @@ from typing import NamedTuple
 from holdfast.client.scanning.names import can_be_secret
 
 
-class Spot(NamedTuple):
+class SecretMatch(NamedTuple):
     """The location and kind of a secret in a text. `name` is its name in the text, or empty."""
 
     start: int
@@ -59,16 +59,16 @@ _PASSWORD_IN_ADDRESS = re.compile(
 )
 
 
-def tokens(text: str) -> Iterator[Spot]:
+def tokens(text: str) -> Iterator[SecretMatch]:
     """Yield everything whose format identifies it as a secret."""
     for match in _PRIVATE_KEY.finditer(text):
-        yield Spot(match.start(), match.end(), "private key")
+        yield SecretMatch(match.start(), match.end(), "private key")
     for kind, begins, form in _TOKENS:
         if any(begin in text for begin in begins):
             for match in form.finditer(text):
                 apart = not _BEFORE.match(text, match.start() - 1) if match.start() else True
                 if apart and "EXAMPLE" not in match[0]:  # as in AWS's documentation
-                    yield Spot(match.start(), match.end(), kind)
+                    yield SecretMatch(match.start(), match.end(), kind)
     for match in _PASSWORD_IN_ADDRESS.finditer(text):
         if can_be_secret("password", match["password"]):
-            yield Spot(match.start("password"), match.end("password"), "password in an address")
+            yield SecretMatch(match.start("password"), match.end("password"), "password in an address")

@@ -14,7 +14,7 @@ from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, ObjectClass
 from pkcs11.util.ec import decode_ec_private_key, encode_ec_public_key, encode_named_curve_parameters
 from pkcs11.util.rsa import decode_rsa_private_key, encode_rsa_public_key
 
-from holdfast.cluster.hsm.orders import Answer, Order
+from holdfast.cluster.hsm.messages import HsmRequest, HsmResponse
 
 _TAG_BITS = 128
 _NON_EXTRACTABLE = {Attribute.SENSITIVE: True, Attribute.EXTRACTABLE: False}
@@ -84,38 +84,38 @@ _AMBIGUOUS = frozenset({"GeneralError", "FunctionFailed"})
 """Errors that any HSM returns when it is broken, and that some, including SoftHSM, return for invalid ciphertext."""
 
 
-def carry_out(session: Any, order: Order) -> Answer:
+def run_operation(session: Any, order: HsmRequest) -> HsmResponse:
     """Execute a request, and convert any exception into an error response."""
     try:
         match order.operation:
             case "generate":
-                return Answer(data=_generate(session, order))
+                return HsmResponse(data=_generate(session, order))
             case "import":
                 _import(session, order)
-                return Answer()
+                return HsmResponse()
             case "destroy":
                 _destroy(session, order)
-                return Answer()
+                return HsmResponse()
             case "use":
-                return Answer(data=_use(session, order))
+                return HsmResponse(data=_use(session, order))
     except pkcs11.NoSuchKey:
         if order.does == "hmac":
-            return Answer(problem="algorithm", message="this key version has no HMAC secret: rotate the key")
-        return Answer(problem="key", message="the HSM does not hold the key")
+            return HsmResponse(problem="algorithm", message="this key version has no HMAC secret: rotate the key")
+        return HsmResponse(problem="key", message="the HSM does not hold the key")
     except Exception as error:  # noqa: BLE001 - see above; its text might quote what it was given
         name = type(error).__name__
         if name in _INVALID_CIPHERTEXT or (
             order.does in ("decrypt", "unwrap") and name in _AMBIGUOUS and _works(session)
         ):
-            return Answer(problem="value", message=name)
+            return HsmResponse(problem="value", message=name)
         if order.operation == "import" and name in _UNSUPPORTED | _IMPORT_REJECTED:
-            return Answer(problem="import", message=name)
+            return HsmResponse(problem="import", message=name)
         if name in _UNSUPPORTED:
-            return Answer(problem="algorithm", message=name)
-        return Answer(problem="away", message=f"the {order.does or order.operation} operation failed ({name})")
+            return HsmResponse(problem="algorithm", message=name)
+        return HsmResponse(problem="away", message=f"the {order.does or order.operation} operation failed ({name})")
 
 
-def _generate(session: Any, order: Order) -> bytes:
+def _generate(session: Any, order: HsmRequest) -> bytes:
     """Generate a key. Return its public key (SubjectPublicKeyInfo, or PKCS #1 for RSA); empty if it is symmetric."""
     _destroy(session, order)  # left by an earlier attempt whose response was lost
     _make_hmac_key(session, order)
@@ -132,7 +132,7 @@ def _generate(session: Any, order: Order) -> bytes:
     return _export_public_key(public, encode_rsa_public_key)
 
 
-def _import(session: Any, order: Order) -> None:
+def _import(session: Any, order: HsmRequest) -> None:
     _destroy(session, order)  # left by an earlier attempt
     _make_hmac_key(session, order)
     attributes: dict[Attribute, Any]
@@ -156,7 +156,7 @@ def _import(session: Any, order: Order) -> None:
     session.create_object({**attributes, **_NON_EXTRACTABLE, **named})
 
 
-def _make_hmac_key(session: Any, order: Order) -> None:
+def _make_hmac_key(session: Any, order: HsmRequest) -> None:
     """Generate the HMAC secret for a key, if the token supports it."""
     named = {"id": order.id, "label": order.label, "store": True}
     try:
@@ -175,14 +175,14 @@ def _export_public_key(public: Any, encode: Callable[[Any], bytes]) -> bytes:
     return encoded
 
 
-def _destroy(session: Any, order: Order) -> None:
+def _destroy(session: Any, order: HsmRequest) -> None:
     """Destroy all objects with this label and, if given, this id. It is not an error if there are none."""
     wanted: Mapping[Any, Any] = {Attribute.LABEL: order.label, **({Attribute.ID: order.id} if order.id else {})}
     for token_object in list(session.get_objects(wanted)):
         token_object.destroy()
 
 
-def _use(session: Any, order: Order) -> bytes:
+def _use(session: Any, order: HsmRequest) -> bytes:
     symmetric, named = order.type in _AES, {"label": order.label, "id": order.id}
     if order.does == "hmac":
         secret = session.get_key(object_class=ObjectClass.SECRET_KEY, key_type=KeyType.GENERIC_SECRET, **named)
@@ -201,7 +201,7 @@ def _use(session: Any, order: Order) -> bytes:
     return bytes(key.decrypt(order.value, mechanism=Mechanism.RSA_PKCS))
 
 
-def _sign(key: Any, order: Order) -> bytes:
+def _sign(key: Any, order: HsmRequest) -> bytes:
     """Sign a digest. An ECDSA signature is r and s concatenated, as in JSON Web Signature."""
     if order.algorithm in _DIGEST_INFO:
         return bytes(key.sign(_DIGEST_INFO[order.algorithm] + order.value, mechanism=Mechanism.RSA_PKCS))
@@ -211,7 +211,7 @@ def _sign(key: Any, order: Order) -> bytes:
     return bytes(key.sign(order.value, mechanism=Mechanism.ECDSA))
 
 
-def _use_symmetric(session: Any, key: Any, order: Order) -> bytes:
+def _use_symmetric(session: Any, key: Any, order: HsmRequest) -> bytes:
     how: dict[str, Any] = {"mechanism": Mechanism.AES_GCM}
     if order.algorithm.endswith("GCM"):
         how["mechanism_param"] = GCMParams(order.iv, order.aad or None, _TAG_BITS)

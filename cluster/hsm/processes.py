@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from holdfast.cluster.hsm.orders import LENGTH_BYTES, Answer, HsmSettings, Login, Order
+from holdfast.cluster.hsm.messages import LENGTH_BYTES, HsmRequest, HsmResponse, HsmSettings, Login
 from holdfast.cluster.seal.providers.processes import kill
 from holdfast.cluster.seal.providers.refused_credentials import RefusedCredentials
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -25,7 +25,7 @@ USE_S, GENERATE_S, DESTROY_S = 10.0, 14.0, 5.0
 """The timeout of each kind of operation in seconds, including the wait for a worker."""
 
 _log = structlog.stdlib.get_logger(__name__)
-_answers = msgspec.msgpack.Decoder(Answer)
+_answers = msgspec.msgpack.Decoder(HsmResponse)
 
 
 class _HsmUnavailable(Exception):
@@ -48,11 +48,11 @@ class Hsm:
 
     async def generate(self, label: str, which: bytes, kind: str) -> bytes:
         """Generate a non-extractable key. Return its public key in DER, or empty bytes for a symmetric key."""
-        return await self._run(Order(operation="generate", label=label, id=which, type=kind), GENERATE_S)
+        return await self._run(HsmRequest(operation="generate", label=label, id=which, type=kind), GENERATE_S)
 
     async def bring(self, label: str, which: bytes, kind: str, private: bytes) -> None:
         """Import a key, as PKCS #8 in DER or raw symmetric bytes. It cannot be extracted afterwards."""
-        await self._run(Order(operation="import", label=label, id=which, type=kind, value=private), USE_S)
+        await self._run(HsmRequest(operation="import", label=label, id=which, type=kind, value=private), USE_S)
 
     async def use(
         self,
@@ -69,12 +69,12 @@ class Hsm:
         """Run a cryptographic operation. Raise InvalidArgument for invalid ciphertext or an unsupported algorithm."""
         fields = {"type": kind, "does": does, "algorithm": algorithm, "value": value, "iv": iv, "aad": aad}
         return await self._run(
-            msgspec.convert({"operation": "use", "label": label, "id": which, **fields}, Order), USE_S
+            msgspec.convert({"operation": "use", "label": label, "id": which, **fields}, HsmRequest), USE_S
         )
 
     async def destroy(self, label: str, which: bytes = b"") -> None:
         """Destroy one object of a key, or all of them. Missing objects are ignored."""
-        await self._run(Order(operation="destroy", label=label, id=which), DESTROY_S)
+        await self._run(HsmRequest(operation="destroy", label=label, id=which), DESTROY_S)
 
     def open(self) -> None:
         """Accept requests again; the next one logs in."""
@@ -98,7 +98,7 @@ class Hsm:
     def _processes(self) -> list[Process]:
         return [*self._idle, *self._busy]
 
-    async def _run(self, order: Order, seconds: float) -> bytes:
+    async def _run(self, order: HsmRequest, seconds: float) -> bytes:
         """Run a request and return its data. Raise Unavailable if the token does not respond."""
         order = msgspec.structs.replace(order, seconds=seconds)
         try:
@@ -141,7 +141,7 @@ class Hsm:
             self._last_failure = why
         return Unavailable(f"the HSM cannot be used: {why}. Try again, and check `hsm` in node.yaml")
 
-    async def _dispatch(self, order: Order) -> Answer:
+    async def _dispatch(self, order: HsmRequest) -> HsmResponse:
         """Run a request on an idle worker, or on a new one.
 
         After a token outage, an existing session may no longer find keys, so only a new worker's failure is final.
@@ -178,7 +178,7 @@ class Hsm:
             raise _HsmUnavailable(answer.message)
         return process
 
-    async def _run_on(self, process: Process, order: Order) -> Answer:
+    async def _run_on(self, process: Process, order: HsmRequest) -> HsmResponse:
         """Run a request on a worker. On failure, kill the worker and raise _HsmUnavailable."""
         answer = await self._exchange(process, order)
         if answer.problem == "away" or self._closed:
@@ -187,7 +187,7 @@ class Hsm:
         self._idle.append(process)
         return answer
 
-    async def _exchange(self, process: Process, message: Login | Order) -> Answer:
+    async def _exchange(self, process: Process, message: Login | HsmRequest) -> HsmResponse:
         """Send one message and read the response. Kill a worker that does not respond: its state is unknown."""
         assert process.stdin is not None
         assert process.stdout is not None

@@ -14,7 +14,7 @@ from typing import BinaryIO, TypeVar
 
 import msgspec
 
-from holdfast.cluster.hsm.orders import LENGTH_BYTES, Answer, Login, Order
+from holdfast.cluster.hsm.messages import LENGTH_BYTES, HsmRequest, HsmResponse, Login
 from holdfast.cluster.seal.providers.contract import ProviderError
 from holdfast.cluster.seal.providers.pkcs11_token import Pkcs11Token, load_library
 from holdfast.cluster.seal.providers.process_hardening import guard_memory, own_output
@@ -38,18 +38,18 @@ def main() -> None:
         token = Pkcs11Token(token=login.settings.token, credentials=login.settings, spent=login.spent)
         session = token.session(library, writes=True)
     except ProviderError as error:
-        _write(out, Answer(problem="away", message=error.message, spent=error.spent))
+        _write(out, HsmResponse(problem="away", message=error.message, spent=error.spent))
         return
-    from holdfast.cluster.hsm.keys import carry_out  # needs python-pkcs11
+    from holdfast.cluster.hsm.keys import run_operation  # needs python-pkcs11
 
-    _write(out, Answer())
+    _write(out, HsmResponse())
     while True:
         signal.alarm(0)
-        order = _read(Order)
+        order = _read(HsmRequest)
         if order is None:
             return
         signal.alarm(math.ceil(order.seconds) + _SPARE_S)
-        answer = carry_out(session, order)
+        answer = run_operation(session, order)
         _write(out, answer)
         if answer.problem == "away":
             return
@@ -61,7 +61,7 @@ def _read(form: type[T]) -> T | None:
     return msgspec.msgpack.decode(sys.stdin.buffer.read(int.from_bytes(length, "big")), type=form) if length else None
 
 
-def _write(out: BinaryIO, answer: Answer) -> None:
+def _write(out: BinaryIO, answer: HsmResponse) -> None:
     encoded = msgspec.msgpack.encode(answer)
     out.write(len(encoded).to_bytes(LENGTH_BYTES, "big") + encoded)
     out.flush()

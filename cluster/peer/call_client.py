@@ -14,10 +14,10 @@ from holdfast.cluster.peer.dialer import Dialer, DialFailed
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX
 from holdfast.cluster.peer.session import Session
 from holdfast.cluster.peer.settings import PeerLimits
-from holdfast.cluster.peer.stats import Counters, QuietLog
+from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Kind
-from holdfast.cluster.peer.wire import Call, Cancel, Reply, decode_answer, encode_message
+from holdfast.cluster.peer.wire import Call, Cancel, Reply, decode_reply, encode_message
 from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import InvalidArgument, OutcomeUnknown, Overloaded, Unavailable
 
@@ -86,7 +86,7 @@ class _Channel:
         """Do nothing: a dialled session has already verified the peer's identity."""
 
     def session_frame(self, session: Session, payload: bytes) -> None:  # noqa: ARG002
-        response = decode_answer(payload)
+        response = decode_reply(payload)
         if response.id > self._last_id:
             raise ValueError("a response to a call that was never sent")
         pending = self._pending.pop(response.id, None)
@@ -123,7 +123,7 @@ class CallLink:
         backoff: Backoff,
         limits: PeerLimits,
         counters: Counters,
-        log: QuietLog,
+        log: RateLimitedLog,
         kind: Kind = Kind.CALL,
     ) -> None:
         self.peer = peer

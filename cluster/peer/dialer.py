@@ -10,7 +10,7 @@ from holdfast.cluster.peer.backoff import Backoff
 from holdfast.cluster.peer.links import OnSession
 from holdfast.cluster.peer.session import Judge, Session, SessionOwner
 from holdfast.cluster.peer.settings import PeerLimits
-from holdfast.cluster.peer.stats import Counters, QuietLog
+from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tls import Contexts, Kind, describe
 
 
@@ -118,7 +118,7 @@ class RaftLink:
         on_connected: OnSession,
         on_disconnected: OnSession,
         backoff: Backoff,
-        log: QuietLog,
+        log: RateLimitedLog,
         counters: Counters,
     ) -> None:
         self.peer = peer

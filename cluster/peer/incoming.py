@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from holdfast.cluster.peer.session import Opening, Session, SessionOwner
-from holdfast.cluster.peer.stats import Counters, QuietLog
+from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tls import Kind
 
 
@@ -20,7 +20,7 @@ class Incoming:
         lineage: Callable[[], bytes],
         reached_at: Callable[[str], str],
         counters: Counters,
-        log: QuietLog,
+        log: RateLimitedLog,
     ) -> None:
         """Create the owner.
 

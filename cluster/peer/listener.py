@@ -15,7 +15,7 @@ from collections.abc import Callable
 from holdfast.cluster.peer.dialer import split_address
 from holdfast.cluster.peer.session import Session
 from holdfast.cluster.peer.settings import PeerLimits
-from holdfast.cluster.peer.stats import Counters, QuietLog
+from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Contexts, describe
 from holdfast.proto.errors import FailedPrecondition
@@ -35,7 +35,7 @@ class Listener:
         make_session: Callable[[int], Session],
         limits: PeerLimits,
         counters: Counters,
-        log: QuietLog,
+        log: RateLimitedLog,
     ) -> None:
         """Create a listener. `make_session` receives each connection's sequence number in order of acceptance."""
         self._bind = bind

@@ -24,9 +24,9 @@ from holdfast.cluster.peer.incoming import Incoming, RaftInbox
 from holdfast.cluster.peer.links import OnMessage, OnSession
 from holdfast.cluster.peer.listener import Listener
 from holdfast.cluster.peer.remote import RemoteCluster
-from holdfast.cluster.peer.session import Judge, Session, SessionOwner, anyone
+from holdfast.cluster.peer.session import Judge, Session, SessionOwner, accept_any_lineage
 from holdfast.cluster.peer.settings import PeerLimits
-from holdfast.cluster.peer.stats import Counters, PeerStats, QuietLog
+from holdfast.cluster.peer.stats import Counters, PeerStats, RateLimitedLog
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Contexts, Kind, PeerTls, load_contexts, remote_contexts
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -67,7 +67,7 @@ class PeerNetwork:
         tls: PeerTls,
         allow: Callable[[str, Kind], bool] = _deny_all,
         lineage: Callable[[], bytes] = bytes,
-        judge: Judge = anyone,
+        judge: Judge = accept_any_lineage,
         limits: PeerLimits | None = None,
         jitter: Callable[[], float] | None = None,
     ) -> None:
@@ -82,7 +82,7 @@ class PeerNetwork:
         self._jitter = jitter or secrets.SystemRandom().random
         self._contexts = load_contexts(tls, node_id)
         self._log = structlog.get_logger("holdfast.peer").bind(node_id=node_id)
-        self._quiet = QuietLog(self._log, clock=time.monotonic, interval_s=self._limits.log_interval_s)
+        self._quiet = RateLimitedLog(self._log, clock=time.monotonic, interval_s=self._limits.log_interval_s)
         self._counters = Counters()
         self._lifecycle = _Lifecycle.NEW
         self._peers: dict[str, str] = {}
@@ -184,7 +184,11 @@ class PeerNetwork:
         contexts = remote_contexts(self._tls, authorities)
         limits = replace(self._limits, connect_timeout_s=REMOTE_CONNECT_S, handshake_timeout_s=REMOTE_CONNECT_S)
         dialer = Dialer(
-            contexts=lambda: contexts, judge=anyone, limits=limits, counters=self._counters, sessions=self._sessions
+            contexts=lambda: contexts,
+            judge=accept_any_lineage,
+            limits=limits,
+            counters=self._counters,
+            sessions=self._sessions,
         )
         return RemoteCluster(
             {

@@ -92,7 +92,7 @@ Judge = Callable[[str, bytes], bool]
 """Called with a dialled peer's node id and lineage before anything is sent. Returns whether to accept the peer."""
 
 
-def anyone(_peer: str, _lineage: bytes) -> bool:
+def accept_any_lineage(_peer: str, _lineage: bytes) -> bool:
     """Accept every peer."""
     return True
 
@@ -130,7 +130,7 @@ class Session(asyncio.Protocol):
         counters: Counters,
         sessions: set[Session],
         expect: tuple[str, Kind] | None = None,
-        judge: Judge = anyone,
+        judge: Judge = accept_any_lineage,
         sequence: int = 0,
     ) -> None:
         self._owner = owner

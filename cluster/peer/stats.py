@@ -56,7 +56,7 @@ class Counters:
     closed: Counter[str] = field(default_factory=Counter)
 
 
-class QuietLog:
+class RateLimitedLog:
     """A rate-limited log for events that an unknown node or a dead peer can trigger repeatedly.
 
     It writes one line per event and cause in each interval, with the number of lines suppressed since the last.

@@ -72,6 +72,6 @@ def decode_request(payload: bytes) -> Call | Cancel:
     return _requests.decode(payload)
 
 
-def decode_answer(payload: bytes) -> Reply | Failure:
+def decode_reply(payload: bytes) -> Reply | Failure:
     """What a serving node sent. Raises ValueError when it is neither."""
     return _answers.decode(payload)

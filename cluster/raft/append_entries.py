@@ -15,7 +15,7 @@ from holdfast.proto.errors import Diverged
 
 
 @dataclass(frozen=True)
-class Verdict:
+class AppendResult:
     """The result of an AppendEntries. If `accepted`, the log matches the leader's up to `index`; otherwise `index` is
     the next index that the leader should try.
     """
@@ -24,7 +24,7 @@ class Verdict:
     index: int
 
 
-def accept(journal: Journal, commit: int, message: Append) -> Verdict:
+def accept(journal: Journal, commit: int, message: Append) -> AppendResult:
     """Check an AppendEntries of the current term and append its new entries to the journal, without syncing.
 
     Raise Diverged if the logs violate the log matching property. Raise MalformedMessage, before any change, if the
@@ -32,9 +32,9 @@ def accept(journal: Journal, commit: int, message: Append) -> Verdict:
     """
     previous = journal.at(message.prev_index)
     if previous is None and message.prev_index > journal.last_index:
-        return Verdict(accepted=False, index=journal.last_index + 1)
+        return AppendResult(accepted=False, index=journal.last_index + 1)
     if previous is not None and previous.term != message.prev_term:
-        return Verdict(accepted=False, index=_conflict_hint(journal, commit, message.prev_index, previous.term))
+        return AppendResult(accepted=False, index=_conflict_hint(journal, commit, message.prev_index, previous.term))
     if previous is not None and previous.digest != message.prev_digest:
         raise _diverged(message.prev_index)
     fresh = _count_existing(journal, commit, message.entries)
@@ -46,7 +46,7 @@ def accept(journal: Journal, commit: int, message: Append) -> Verdict:
         for entry in new:
             journal.append(entry)
     # Entries below the base are committed, and every leader has all committed entries.
-    return Verdict(accepted=True, index=max(message.prev_index + len(message.entries), journal.base.index))
+    return AppendResult(accepted=True, index=max(message.prev_index + len(message.entries), journal.base.index))
 
 
 def reaches(journal: Journal, at: Position) -> bool:

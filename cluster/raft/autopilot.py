@@ -41,7 +41,7 @@ class AutopilotConfig(msgspec.Struct, frozen=True, array_like=True):
     max_trailing_logs: _Count = 1000
 
 
-def checked(config: AutopilotConfig) -> AutopilotConfig:
+def validate_config(config: AutopilotConfig) -> AutopilotConfig:
     """Validate the configuration and return it. Raises InvalidArgument."""
     try:
         msgspec.msgpack.decode(msgspec.msgpack.encode(config), type=AutopilotConfig)

@@ -94,7 +94,7 @@ class Comparison:
         return [member for member in members if last.get(member)]
 
 
-class Reporting:
+class FollowerComparison:
     """A follower's side of the state comparison."""
 
     def __init__(self) -> None:
@@ -126,7 +126,7 @@ class Reporting:
         return self._agreed.index
 
 
-REPLACE = (
+REPLACE_NODE_ADVICE = (
     "Leave this node down and check its disk and memory. Then remove it with `holdfast operator raft"
     " remove-peer` and join the machine under a new node id with an empty data directory"
 )
@@ -138,5 +138,5 @@ def check(agreed: StateMark, own: bytes) -> None:
     if own != agreed.digest:
         raise Diverged(
             f"this node's state at index {agreed.index} differs from that of a majority of the voters: its"
-            " records were altered or applied differently. The other nodes keep running. " + REPLACE
+            " records were altered or applied differently. The other nodes keep running. " + REPLACE_NODE_ADVICE
         )

@@ -21,7 +21,7 @@ import msgspec
 from pysyncobj.journal import Journal as JournalInterface
 
 from holdfast.cluster.raft import membership
-from holdfast.cluster.raft.divergence import REPLACE
+from holdfast.cluster.raft.divergence import REPLACE_NODE_ADVICE
 from holdfast.cluster.raft.entries import Entry, Kind, Position, decode_entry, encode_entry, follow, follows
 from holdfast.cluster.raft.log_entries import LogEntries
 from holdfast.cluster.raft.membership import Configuration, ConfigurationHistory, Step
@@ -88,7 +88,7 @@ class Journal(LogEntries, JournalInterface):
         if store.get(_CONDEMNED) is not None:
             raise Diverged(
                 "this node stopped because its records were found to be corrupt, and does not start with them"
-                " again. " + REPLACE
+                " again. " + REPLACE_NODE_ADVICE
             )
         stored = store.get(_META)
         if stored is None:

@@ -16,7 +16,7 @@ RECOVERIES_MAX = 128
 """How many recoveries a lineage can hold."""
 
 
-class Kinship(enum.Enum):
+class LineageRelation(enum.Enum):
     """The relation of a peer's lineage to this node's."""
 
     SAME = "same"
@@ -28,16 +28,16 @@ class Kinship(enum.Enum):
     """Two survivors were recovered separately, into two clusters."""
 
 
-def kinship(own: bytes, other: bytes) -> Kinship:
+def compare_lineages(own: bytes, other: bytes) -> LineageRelation:
     """Return the relation of `other` to `own`."""
     if own == other:
-        return Kinship.SAME
+        return LineageRelation.SAME
     if own.startswith(other):
-        return Kinship.BEHIND
-    return Kinship.AHEAD if other.startswith(own) else Kinship.FOREIGN
+        return LineageRelation.BEHIND
+    return LineageRelation.AHEAD if other.startswith(own) else LineageRelation.FOREIGN
 
 
-class Verdict(enum.Enum):
+class PeerDecision(enum.Enum):
     """How a node treats a peer that it has dialled."""
 
     SPEAK = "speak"
@@ -48,19 +48,19 @@ class Verdict(enum.Enum):
     """A recovery excluded this node: it must stop permanently."""
 
 
-def judge(own: bytes, peer: bytes, *, vouched: bool, has_led_or_heard: bool) -> Verdict:
+def judge(own: bytes, peer: bytes, *, vouched: bool, has_led_or_heard: bool) -> PeerDecision:
     """Decide how to treat a peer, from its lineage (DESIGN.md, "Recovery from quorum loss").
 
     vouched: `Journal.vouched`. A node without it does not vote and is catching up, so it is expected to be behind.
     has_led_or_heard: since this process started, it has been the leader or followed a leader other than this peer. Its
         cluster is then still working and the recovery was a mistake, which an operator must resolve.
     """
-    match kinship(own, peer):
-        case Kinship.SAME | Kinship.BEHIND:
-            return Verdict.SPEAK
-        case Kinship.AHEAD if not vouched:
-            return Verdict.FOUNDED
-        case Kinship.AHEAD if not has_led_or_heard:
-            return Verdict.LEFT_BEHIND
+    match compare_lineages(own, peer):
+        case LineageRelation.SAME | LineageRelation.BEHIND:
+            return PeerDecision.SPEAK
+        case LineageRelation.AHEAD if not vouched:
+            return PeerDecision.FOUNDED
+        case LineageRelation.AHEAD if not has_led_or_heard:
+            return PeerDecision.LEFT_BEHIND
         case _:
-            return Verdict.REFUSE
+            return PeerDecision.REFUSE

@@ -11,7 +11,7 @@ import structlog
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit
-from holdfast.cluster.raft.autopilot import AutopilotConfig, AutopilotState, checked
+from holdfast.cluster.raft.autopilot import AutopilotConfig, AutopilotState, validate_config
 from holdfast.cluster.raft.consensus import (
     LARGE_RECORD_BYTES,
     Conflicted,
@@ -24,7 +24,7 @@ from holdfast.cluster.raft.consensus import (
 from holdfast.cluster.raft.driver import RaftDriver, settle
 from holdfast.cluster.raft.entries import Kind, Position
 from holdfast.cluster.raft.leader import Leadership
-from holdfast.cluster.raft.lineage import Verdict, judge
+from holdfast.cluster.raft.lineage import PeerDecision, judge
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.proposals import not_leader
 from holdfast.cluster.raft.raft import EntryListener, no_leader
@@ -242,15 +242,15 @@ class RaftNode(RaftDriver):
             vouched=machine.log.vouched,
             has_led_or_heard=self._has_led or (machine.leader_contact_s > float("-inf") and machine.leader_id != peer),
         )
-        if verdict is Verdict.FOUNDED:
+        if verdict is PeerDecision.FOUNDED:
             machine.log.note_founded()
             self._wake()
-        elif verdict is Verdict.REFUSE and lineage != self._other_lineage:
+        elif verdict is PeerDecision.REFUSE and lineage != self._other_lineage:
             self._other_lineage = lineage
             _log.error("cluster_recovered_apart", peer=peer, advice=_SPLIT_CLUSTER_ADVICE)
-        elif verdict is Verdict.LEFT_BEHIND:
+        elif verdict is PeerDecision.LEFT_BEHIND:
             self._stop_excluded(lineage)
-        return verdict in (Verdict.SPEAK, Verdict.FOUNDED)
+        return verdict in (PeerDecision.SPEAK, PeerDecision.FOUNDED)
 
     def _stop_excluded(self, lineage: bytes) -> None:
         try:
@@ -370,7 +370,7 @@ class RaftNode(RaftDriver):
 
         Raises InvalidArgument and the errors of `add_member`.
         """
-        config = checked(change(self.autopilot_config()))
+        config = validate_config(change(self.autopilot_config()))
         await self._change_members(
             lambda configuration: msgspec.structs.replace(configuration, autopilot=config), timeout_s
         )

@@ -24,7 +24,7 @@ from holdfast.cluster.raft.autopilot_driver import AutopilotDriver
 from holdfast.cluster.raft.chassis import Chassis
 from holdfast.cluster.raft.consensus import Outcome, Role
 from holdfast.cluster.raft.contacts import Contacts
-from holdfast.cluster.raft.divergence import Reporting, StateMark
+from holdfast.cluster.raft.divergence import FollowerComparison, StateMark
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow, join_batches
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
@@ -55,7 +55,7 @@ from holdfast.cluster.raft.reads import Barrier, Barriers, OnBarrier
 from holdfast.cluster.raft.restore import Restoration, Restores
 from holdfast.cluster.raft.scrub import Scrub
 from holdfast.cluster.raft.snapshot_install import install, reconcile
-from holdfast.cluster.raft.snapshot_receiver import Receiving, SnapshotReceiver
+from holdfast.cluster.raft.snapshot_receiver import IncomingSnapshot, SnapshotReceiver
 from holdfast.cluster.raft.snapshot_sender import SnapshotSender
 from holdfast.cluster.raft.state_copy import Copier, OnCopied
 from holdfast.cluster.raft.state_machine import StateMachine
@@ -67,7 +67,7 @@ from holdfast.cluster.raft.vote_rules import (
     grants_pre_vote,
     grants_vote,
     log_is_up_to_date,
-    may_stand,
+    may_campaign,
     may_vote,
 )
 from holdfast.proto.errors import Conflict, Corruption, Diverged, Fatal, HoldfastError, NoLeader, StorageFailed
@@ -197,7 +197,7 @@ class Raft(Chassis):
             on_failure=self._sync_failed,
         )
         self.commit = self.applied = reconcile(journal, machine)
-        self._reporting = Reporting()
+        self._reporting = FollowerComparison()
         self.scrub = Scrub(machine, timing, clock())
         self._changes = MemberChanges(journal, timing, self._append_members)
         self.autopilot = AutopilotDriver(node_id, journal, self._changes, timing, clock)
@@ -678,7 +678,7 @@ class Raft(Chassis):
     @property
     def _may_campaign(self) -> bool:
         log = self.log
-        return may_stand(vouched=log.vouched, founded=log.founded, last_index=log.last_index)
+        return may_campaign(vouched=log.vouched, founded=log.founded, last_index=log.last_index)
 
     def _may_vote(self, message: PreVote | Vote) -> bool:
         log = self.log
@@ -949,7 +949,7 @@ class Raft(Chassis):
             return True
         return False
 
-    def _install_snapshot(self, ready: Receiving) -> None:
+    def _install_snapshot(self, ready: IncomingSnapshot) -> None:
         """Replace the state and restart the log, unless the log has overtaken the snapshot."""
         at = ready.restart.at
         if self._needs_no_snapshot(at):

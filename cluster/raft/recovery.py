@@ -17,7 +17,7 @@ from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow
 from holdfast.cluster.raft.journal import Journal
-from holdfast.cluster.raft.lineage import ID_BYTES, RECOVERIES_MAX, Kinship, kinship
+from holdfast.cluster.raft.lineage import ID_BYTES, RECOVERIES_MAX, LineageRelation, compare_lineages
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.quorum import is_majority
 from holdfast.cluster.raft.restore import decode
@@ -141,7 +141,7 @@ def _runs(base: Position, entries: Sequence[Entry]) -> tuple[tuple[int, int], ..
 
 
 @dataclass(frozen=True)
-class Standing:
+class SurvivorComparison:
     """A survivor's log compared with the best survivor's log.
 
     role: its role in the best survivor's configuration: voter, learner or none.
@@ -171,7 +171,7 @@ class Plan:
     """
 
     best: Survivor
-    standings: tuple[Standing, ...]
+    standings: tuple[SurvivorComparison, ...]
     lost: tuple[Member, ...]
     voters: int
     committed: int
@@ -293,10 +293,10 @@ def _check_same_cluster(survivors: Sequence[Survivor]) -> None:
 
 def _check_lineage(best: Survivor, survivors: Sequence[Survivor]) -> None:
     for survivor in survivors:
-        match kinship(bytes.fromhex(best.lineage), bytes.fromhex(survivor.lineage)):
-            case Kinship.SAME:
+        match compare_lineages(bytes.fromhex(best.lineage), bytes.fromhex(survivor.lineage)):
+            case LineageRelation.SAME:
                 continue
-            case Kinship.BEHIND:
+            case LineageRelation.BEHIND:
                 problem = "was excluded by an earlier recovery. Leave it out"
             case _:
                 problem = (
@@ -351,7 +351,7 @@ def _fork(one: Survivor, other: Survivor) -> int | None:
     return next((at for at in starts if at <= end and one.term_at(at) != other.term_at(at)), None)
 
 
-def _compare_with_best(survivor: Survivor, best: Survivor) -> Standing:
+def _compare_with_best(survivor: Survivor, best: Survivor) -> SurvivorComparison:
     named = next((member for member in best.members if member.node_id == survivor.node_id), None)
     role = "none" if named is None else "voter" if named.voter else "learner"
     fork = _fork(survivor, best)
@@ -364,7 +364,7 @@ def _compare_with_best(survivor: Survivor, best: Survivor) -> Standing:
         shared_to = min(survivor.last.index, best.last.index)
     missing = best.last.index - (survivor.last.index if shared_to is None else shared_to)
     dropped = 0 if shared_to is None else survivor.last.index - shared_to
-    return Standing(survivor, role, shared_to, missing, dropped)
+    return SurvivorComparison(survivor, role, shared_to, missing, dropped)
 
 
 def recover(

@@ -14,8 +14,8 @@ import msgspec
 
 from holdfast.cluster.raft.entries import Entry, Kind
 from holdfast.cluster.raft.membership_changes import OnChangeDone
-from holdfast.cluster.raft.state_digest import Content
-from holdfast.cluster.raft.state_machine import DATA, RESTORED_SUM, StateMachine, take_over
+from holdfast.cluster.raft.state_digest import ContentHash
+from holdfast.cluster.raft.state_machine import DATA, RESTORED_SUM, StateMachine, write_restored_header
 from holdfast.proto.errors import Conflict, Corruption, Fatal, HoldfastError
 from holdfast.storage.batch import Precondition
 from holdfast.storage.decoding import MALFORMED
@@ -79,7 +79,7 @@ def fill(store: Store, records: Iterable[tuple[bytes, bytes]]) -> Iterable[int]:
     """
     batch: list[tuple[bytes, bytes]] = []
     size = 0
-    total = Content()
+    total = ContentHash()
     for key, value in records:
         batch.append((DATA + key, bytes(8) + value))
         if not CLEAR_NAMES_START <= key < CLEAR_NAMES_END:
@@ -189,10 +189,10 @@ def _complete(content: Reception, machine: StateMachine, entry: Entry, restorati
             current_records = list(machine.store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END))
             if current_records:
                 store.write(current_records)
-        total = Content(_sum_of(store))
+        total = ContentHash(_sum_of(store))
         clear = store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END)
         total.add_all((key[len(DATA) :], stored) for key, stored in clear)
-        take_over(
+        write_restored_header(
             store,
             machine,
             entry,

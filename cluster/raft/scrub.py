@@ -13,8 +13,8 @@ from dataclasses import dataclass
 
 import structlog
 
-from holdfast.cluster.raft.divergence import REPLACE
-from holdfast.cluster.raft.state_digest import Content
+from holdfast.cluster.raft.divergence import REPLACE_NODE_ADVICE
+from holdfast.cluster.raft.state_digest import ContentHash
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.raft.timing import Timing
 from holdfast.proto.errors import Corruption
@@ -38,7 +38,7 @@ class _Pass:
     index: int
     kept: bytes
     records: Iterator[tuple[bytes, bytes]]
-    found: Content
+    found: ContentHash
     count: int = 0
 
 
@@ -84,7 +84,7 @@ class Scrub:
             return
         if self._pass is None:
             machine = self._machine
-            self._pass = _Pass(machine.applied.index, machine.content, machine.records(), Content())
+            self._pass = _Pass(machine.applied.index, machine.content, machine.records(), ContentHash())
             self._due_s = float("inf")
         self._read(self._pass, now_s)
 
@@ -104,10 +104,10 @@ class Scrub:
         _log.debug("state_scrubbed", index=current.index, records=current.count)
 
 
-def verify(found: Content, kept: bytes) -> None:
+def verify(found: ContentHash, kept: bytes) -> None:
     """Raise Corruption if the computed content hash differs from the stored one."""
     if found.encoded() != kept:
         raise Corruption(
             "this node's records differ from what was written: one or more were altered, lost or added on"
-            " disk. The other nodes keep running. " + REPLACE
+            " disk. The other nodes keep running. " + REPLACE_NODE_ADVICE
         )

@@ -7,7 +7,7 @@ explains why this is safe.
 from __future__ import annotations
 
 from holdfast.cluster.raft.journal import Journal
-from holdfast.cluster.raft.snapshot_receiver import Receiving
+from holdfast.cluster.raft.snapshot_receiver import IncomingSnapshot
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.proto.errors import Corruption
 from holdfast.storage.home import StateHome
@@ -37,7 +37,7 @@ def reconcile(journal: Journal, machine: StateMachine) -> int:
     return applied.index
 
 
-def install(ready: Receiving, *, journal: Journal, machine: StateMachine, home: StateHome) -> list[bytes]:
+def install(ready: IncomingSnapshot, *, journal: Journal, machine: StateMachine, home: StateHome) -> list[bytes]:
     """Replace the state and restart the log. The caller must have exclusive use of both.
 
     Return the keys of class CLUSTER in the old and the new state, so that listeners reload those records.

@@ -20,8 +20,8 @@ from holdfast.cluster.raft.messages import (
 )
 from holdfast.cluster.raft.outbox import RunJob
 from holdfast.cluster.raft.scrub import RECORD_OVERHEAD_BYTES, verify
-from holdfast.cluster.raft.snapshot_sender import check_of
-from holdfast.cluster.raft.state_digest import Content
+from holdfast.cluster.raft.snapshot_sender import chunk_checksum
+from holdfast.cluster.raft.state_digest import ContentHash
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.proto.errors import Corruption, HoldfastError, NoSpace, StorageFailed
 from holdfast.storage.home import Reception, StateHome, checked_files
@@ -38,7 +38,7 @@ _RETRYABLE = (NoSpace, StorageFailed)
 _log = structlog.get_logger(__name__)
 
 
-class Receiving:
+class IncomingSnapshot:
     """An incoming snapshot. `expected` is the offset of the next chunk, and `have` the number of bytes written."""
 
     def __init__(self, sender: str, offer: SnapshotOffer, reception: Reception) -> None:
@@ -80,7 +80,7 @@ class SnapshotReceiver:
         self._term = term
         self._wake = wake
         self._on_failure = on_failure
-        self._current: Receiving | None = None
+        self._current: IncomingSnapshot | None = None
 
     @property
     def active(self) -> bool:
@@ -88,7 +88,7 @@ class SnapshotReceiver:
         return self._current is not None
 
     @property
-    def ready(self) -> Receiving | None:
+    def ready(self) -> IncomingSnapshot | None:
         """A snapshot that is complete, durable and verified."""
         return self._current if self._current is not None and self._current.verified else None
 
@@ -104,12 +104,12 @@ class SnapshotReceiver:
             if offer.at.index == 0 or offer.members.index > offer.at.index:
                 raise MalformedMessage("a snapshot offer has an invalid position")
             _log.info("snapshot_reception_begins", sender=sender, index=offer.at.index)
-            current = self._current = Receiving(sender, offer, self._home.receive(files))
+            current = self._current = IncomingSnapshot(sender, offer, self._home.receive(files))
         current.attempt = offer.attempt
         # Chunks of an earlier attempt may be lost, so the sender resumes after the last written byte.
         self._report(current)
 
-    def _report(self, current: Receiving) -> None:
+    def _report(self, current: IncomingSnapshot) -> None:
         self._send(current.sender, SnapshotProgress(self._term(), current.id, current.attempt, current.have))
 
     def received(self, sender: str, chunk: SnapshotChunk) -> None:
@@ -118,7 +118,7 @@ class SnapshotReceiver:
         if current is None or (current.sender, current.id, current.expected) != (sender, chunk.id, chunk.offset):
             return
         last = chunk.offset + len(chunk.data) == current.size
-        if check_of(chunk.offset, chunk.data) != chunk.check or last != bool(chunk.digest):
+        if chunk_checksum(chunk.offset, chunk.data) != chunk.check or last != bool(chunk.digest):
             raise MalformedMessage("a chunk of a snapshot was damaged")
         if chunk.offset + len(chunk.data) > current.size or (not chunk.data and not last):
             raise MalformedMessage("a snapshot chunk is empty or extends beyond the snapshot")
@@ -128,7 +128,7 @@ class SnapshotReceiver:
         write = current.reception.write
         self._run_job(lambda: write(chunk.data), lambda error: self._written(current, chunk, error))
 
-    def _written(self, current: Receiving, chunk: SnapshotChunk, error: BaseException | None) -> None:
+    def _written(self, current: IncomingSnapshot, chunk: SnapshotChunk, error: BaseException | None) -> None:
         if isinstance(error, _RETRYABLE):
             self._postpone(current, error)
             return
@@ -143,13 +143,13 @@ class SnapshotReceiver:
             current.verification = _verify(current, chunk.digest)
             self._continue_verification(current, current.verification)
 
-    def _postpone(self, current: Receiving, error: HoldfastError) -> None:
+    def _postpone(self, current: IncomingSnapshot, error: HoldfastError) -> None:
         """Drop a snapshot that the disk rejected. The state is unchanged, and the leader offers the snapshot again."""
         if current is self._current:
             _log.error("snapshot_put_off", sender=current.sender, message=error.message)
             self.drop()
 
-    def _continue_verification(self, current: Receiving, verification: Generator[None]) -> None:
+    def _continue_verification(self, current: IncomingSnapshot, verification: Generator[None]) -> None:
         ended: list[bool] = []
 
         def look() -> None:
@@ -163,7 +163,7 @@ class SnapshotReceiver:
 
         self._run_job(look, looked)
 
-    def _finished(self, current: Receiving, error: BaseException | None) -> None:
+    def _finished(self, current: IncomingSnapshot, error: BaseException | None) -> None:
         if current is not self._current:
             return
         if isinstance(error, Corruption):
@@ -195,7 +195,7 @@ class SnapshotReceiver:
         self._run_job(self._home.tidy, self._dropped)
 
 
-def _verify(current: Receiving, digest: bytes) -> Generator[None]:
+def _verify(current: IncomingSnapshot, digest: bytes) -> Generator[None]:
     """Sync the snapshot, check its digest, open it as a store and read every record.
 
     Runs in the worker, and yields after each slice so that other jobs can run. Raises Corruption.
@@ -209,7 +209,7 @@ def _verify(current: Receiving, digest: bytes) -> Generator[None]:
             raise Corruption("the snapshot's log position differs from the one in the offer")
         if machine.state_digest != current.state_digest:
             raise Corruption("the snapshot's state digest differs from the one in the offer")
-        found, size = Content(), 0
+        found, size = ContentHash(), 0
         for key, stored in machine.records():
             found.replace(key, None, stored)
             size += len(key) + len(stored) + RECORD_OVERHEAD_BYTES

@@ -33,7 +33,7 @@ _UNTHROTTLED_LAG = 0.5
 _log = structlog.get_logger(__name__)
 
 
-def check_of(offset: int, data: bytes) -> int:
+def chunk_checksum(offset: int, data: bytes) -> int:
     """Return the checksum of a chunk."""
     return zlib.crc32(data, zlib.crc32(offset.to_bytes(8, "big")))
 
@@ -272,7 +272,7 @@ class SnapshotSender:
                 self._drop_snapshot()
             elif self._transfer is transfer and transfer.begun and transfer.next == offset:
                 data, digest = parts[0]
-                chunk = SnapshotChunk(self._term, snapshot.id, offset, data, check_of(offset, data), digest)
+                chunk = SnapshotChunk(self._term, snapshot.id, offset, data, chunk_checksum(offset, data), digest)
                 if self._send(transfer.member, chunk):
                     transfer.next = offset + len(data)
                 self._wake()

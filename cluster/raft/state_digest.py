@@ -32,7 +32,7 @@ def record_hash(key: bytes, stored: bytes) -> int:
     return int.from_bytes(state.digest(), "big")
 
 
-class Content:
+class ContentHash:
     """The content hash of a set of records."""
 
     __slots__ = ("_sum",)
@@ -76,6 +76,6 @@ def roll_restore(outcomes: bytes, index: int, sha256: bytes) -> bytes:
     return hashlib.blake2b(outcomes + _INDEX.pack(index) + b"r" + sha256, digest_size=DIGEST_BYTES).digest()
 
 
-def together(outcomes: bytes, content: bytes) -> bytes:
+def combine_digests(outcomes: bytes, content: bytes) -> bytes:
     """Combine both hashes into the state digest that replicas compare."""
     return hashlib.blake2b(outcomes + content, digest_size=DIGEST_BYTES).digest()

@@ -25,7 +25,7 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate, Outcome
 from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Digest, Entry, Kind, Position, split_batches
-from holdfast.cluster.raft.state_digest import CONTENT_BYTES, Content, roll, roll_restore, together
+from holdfast.cluster.raft.state_digest import CONTENT_BYTES, ContentHash, combine_digests, roll, roll_restore
 from holdfast.proto.errors import Corruption, Fatal
 from holdfast.storage.batch import Batch, Change, Record, Replicated
 from holdfast.storage.decoding import MALFORMED
@@ -142,7 +142,7 @@ class StateMachine:
     @property
     def state_digest(self) -> bytes:
         """The digest of the state at `applied`; equal on every replica at that index."""
-        return together(self._meta.outcomes, self._meta.content)
+        return combine_digests(self._meta.outcomes, self._meta.content)
 
     def digest_at(self, index: int) -> bytes | None:
         """Return the state digest after the entry at `index`, or None if it is not retained."""
@@ -276,7 +276,7 @@ class StateMachine:
         return keys
 
 
-def take_over(
+def write_restored_header(
     store: Store, machine: StateMachine, entry: Entry, *, keys_replaced: bool, sha256: bytes, content: bytes
 ) -> None:
     """Write the header that makes `store` the state after the RESTORE entry `entry`.
@@ -315,7 +315,7 @@ class _Run:
         self.digests: dict[int, bytes] = {}
         self.revised: list[bytes] = []
         self._read: dict[bytes, bytes | None] = {}
-        self._content = Content(meta.content)
+        self._content = ContentHash(meta.content)
         self._ahead, self._restored_at = meta.ahead, meta.restored_at
         self._configuration: bytes | None = None
 
@@ -338,7 +338,7 @@ class _Run:
         self.meta = AppliedMeta(
             FORMAT, position, rolled, content, self._restored_at, self.meta.keys_replaced_at, self._ahead
         )
-        self.digests[entry.index] = together(rolled, content)
+        self.digests[entry.index] = combine_digests(rolled, content)
         return outcomes
 
     def _batch(self, batch: Batch, entry: Entry) -> Outcome:

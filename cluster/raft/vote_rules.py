@@ -40,7 +40,7 @@ def may_vote(*, vouched: bool, founded: bool, last_index: int, founding: bool) -
     return vouched or (founding and not founded and last_index > 0)
 
 
-def may_stand(*, vouched: bool, founded: bool, last_index: int) -> bool:
+def may_campaign(*, vouched: bool, founded: bool, last_index: int) -> bool:
     """Return whether this node may campaign: its log is `vouched`, or holds only the initial entry."""
     return vouched or (not founded and last_index == 1)
 

@@ -24,11 +24,11 @@ FIRST_KEY = KeyClass.LOCAL.value
 """Keys from here on are data. Those before are of the cluster's own records."""
 
 
-class Torn(Exception):
+class InconsistentState(Exception):
     """This cluster was sent a copy itself: the state after these entries is of no single moment."""
 
 
-class Part(msgspec.Struct, frozen=True):
+class BacklogPart(msgspec.Struct, frozen=True):
     """What some entries did. at: the last of them. ahead: by how much revisions were ahead of indexes there."""
 
     changes: tuple[Change, ...]
@@ -37,7 +37,7 @@ class Part(msgspec.Struct, frozen=True):
 
 
 class Backlog:
-    """See the module. start: what the node had applied before. ahead: see Part."""
+    """See the module. start: what the node had applied before. ahead: see BacklogPart."""
 
     def __init__(
         self, start: Position, *, ahead: int = 0, bytes_max: int = BYTES_MAX, count_max: int = COUNT_MAX
@@ -74,7 +74,7 @@ class Backlog:
             return digest == self._before[1]
         return 0 < place <= len(self._entries) and self._entries[place - 1][0].digest == digest
 
-    def after(self, index: int, extent: Extent, *, bytes_max: int) -> Part | None:
+    def after(self, index: int, extent: Extent, *, bytes_max: int) -> BacklogPart | None:
         """What the entries after `index` did, up to about so many bytes: whole entries, and at least one. None when
         there is none. To be asked for a place that `knows` knows. Raises Torn."""
         changes: list[Change] = []
@@ -89,7 +89,7 @@ class Backlog:
             last, ahead = entry, ahead_here
         if last is None:
             return None
-        return Part(tuple(changes), Position(last.index, last.term, last.cluster_time_ms, last.digest), ahead)
+        return BacklogPart(tuple(changes), Position(last.index, last.term, last.cluster_time_ms, last.digest), ahead)
 
 
 def changes_of(entry: Entry, outcomes: Sequence[Outcome], extent: Extent) -> Iterator[Change]:
@@ -101,7 +101,7 @@ def changes_of(entry: Entry, outcomes: Sequence[Outcome], extent: Extent) -> Ite
             continue
         if batch.replicated is not None:
             if any(put.key == BOOKMARK_KEY and not decode(put.value, Bookmark).whole for put in batch.puts):
-                raise Torn
+                raise InconsistentState
             yield from filter(None, map(extent.of, batch.replicated.changes))
         own = Change(outcome.revision, batch.puts, batch.deletes, batch.request)
         if (change := extent.of(own, canary=True)) is not None:

@@ -6,8 +6,8 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.records import CANARY_KEY, Canary, Standing
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.records import CANARY_KEY, Canary, ReplicationState
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
 from holdfast.storage.batch import Batch, Put
 
@@ -19,7 +19,7 @@ REMEMBERED_MAX = 1000
 class Canaries:
     """Those of a primary's leader. `step` is for a LeaderLoop."""
 
-    def __init__(self, raft: RaftNode, standings: Standings, runtime: Runtime) -> None:
+    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, runtime: Runtime) -> None:
         self._raft = raft
         self._standings = standings
         self._runtime = runtime
@@ -44,7 +44,7 @@ class Canaries:
             await self._send(standing)
         return max(0.0, self._due_s - self._runtime.monotonic())
 
-    async def _send(self, standing: Standing) -> None:
+    async def _send(self, standing: ReplicationState) -> None:
         self._leader = self._leader or self._runtime.random_bytes(8).hex()
         self._number += 1
         self._sent[self._number] = self._runtime.monotonic()

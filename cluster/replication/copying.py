@@ -14,7 +14,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.ranges import Stored, digest_of
-from holdfast.cluster.replication.records import Bookmark, KeyRange, Mode, Standing
+from holdfast.cluster.replication.records import Bookmark, KeyRange, Mode, ReplicationState
 from holdfast.cluster.replication.remote_primary import RemotePrimary
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Change, Put
@@ -32,17 +32,17 @@ DELETED_RECORDS = 250
 
 _REVISION_BYTES = 8
 
-Commit = Callable[[Iterable[Change], wire.Place, Bookmark], Awaitable[None]]
+Commit = Callable[[Iterable[Change], wire.LogPosition, Bookmark], Awaitable[None]]
 
 
-class Copying:
+class FullCopy:
     """One copy. commit: see Receiver."""
 
     def __init__(
         self,
         raft: RaftNode,
         primary: RemotePrimary,
-        standing: Standing,
+        standing: ReplicationState,
         progress: Progress,
         commit: Commit,
         *,
@@ -60,8 +60,8 @@ class Copying:
         self._progress = progress
         self._commit = commit
         self._extent = b""
-        self._start: wire.Place | None = None
-        self._latest: wire.Place | None = None
+        self._start: wire.LogPosition | None = None
+        self._latest: wire.LogPosition | None = None
         self._index_min = 0
         self._unsettled: tuple[KeyRange, ...] | None = None
 
@@ -95,7 +95,7 @@ class Copying:
         assert change is not None
         removed = [keys for keys in change.excluded if next(state.stored_between(*keys), None) is not None]
         added = [(prefix, successor(prefix) or b"") for prefix in change.added]
-        self._start = wire.Place(before.index, before.digest, before.revision, before.restored_at)
+        self._start = wire.LogPosition(before.index, before.digest, before.revision, before.restored_at)
         self._extent, self._index_min, self._unsettled = pulled.extent, pulled.head, (*removed, *added)
         self._read_at(replace(pulled.at, index=pulled.head))  # that node has the new filter
         for start, end in removed:
@@ -120,7 +120,7 @@ class Copying:
     def _from(self) -> int:
         return 0 if self._start is None else max(self._start.index, self._index_min)
 
-    def _read_at(self, place: wire.Place) -> None:
+    def _read_at(self, place: wire.LogPosition) -> None:
         self._start = self._start or place
         if place.restored_at != self._start.restored_at:
             self._unsettled = None  # a restore at the primary affects every record

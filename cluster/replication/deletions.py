@@ -23,7 +23,7 @@ from holdfast.cluster.raft.entries import encode_batch
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication.backlog import FIRST_KEY
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
 from holdfast.storage.decoding import decode_record
 from holdfast.storage.keys import cluster_key, frame, successor
@@ -65,7 +65,7 @@ def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
 class DeletionJournal:
     """Writes and prunes the journal on the leader."""
 
-    def __init__(self, raft: RaftNode, standings: Standings) -> None:
+    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker) -> None:
         self._raft = raft
         self._standings = standings
         self._deferred: deque[Put] = deque()

@@ -18,7 +18,7 @@ EPOCHS_KEPT = 256
 """How many of the latest epochs a cluster remembers: as many promotions may pass while another one is away."""
 
 
-class Verdict(enum.Enum):
+class EpochRelation(enum.Enum):
     """What the epochs of another cluster say to this one."""
 
     SAME = "same"
@@ -31,15 +31,15 @@ class Verdict(enum.Enum):
     """Two were promoted apart from each other."""
 
 
-def compare(ours: Sequence[Epoch], theirs: Sequence[Epoch]) -> Verdict:
+def compare(ours: Sequence[Epoch], theirs: Sequence[Epoch]) -> EpochRelation:
     """What `theirs` says to a cluster of the epochs `ours`. Neither is empty."""
     if ours[-1].id == theirs[-1].id:
-        return Verdict.SAME
+        return EpochRelation.SAME
     if ours[-1].id in {epoch.id for epoch in theirs}:
-        return Verdict.NEWER
+        return EpochRelation.NEWER
     if theirs[-1].id in {epoch.id for epoch in ours}:
-        return Verdict.OLDER
-    return Verdict.APART
+        return EpochRelation.OLDER
+    return EpochRelation.APART
 
 
 def successor(epochs: Sequence[Epoch], *, after: int, random_bytes: Callable[[int], bytes]) -> tuple[Epoch, ...]:

@@ -5,9 +5,9 @@ promoted stops reporting and waits until that lease has expired."""
 
 from __future__ import annotations
 
-from holdfast.cluster.replication.records import Role, Secondary, Standing
+from holdfast.cluster.replication.records import ReplicationState, Role, Secondary
 from holdfast.cluster.replication.source import Source
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable
 
@@ -30,7 +30,7 @@ def promotion_delay_s(stop_writes_after_s: int) -> float:
 class Fence:
     """Decides on the leader of a primary whether it may still act as one."""
 
-    def __init__(self, standings: Standings, source: Source, runtime: Runtime) -> None:
+    def __init__(self, standings: ReplicationStateTracker, source: Source, runtime: Runtime) -> None:
         self._standings = standings
         self._source = source
         self._runtime = runtime
@@ -78,6 +78,6 @@ class Fence:
         return renewed_s if joined_s < 0 else min(renewed_s, joined_s)
 
 
-def _promotable(standing: Standing) -> list[Secondary]:
+def _promotable(standing: ReplicationState) -> list[Secondary]:
     """Return the secondaries that can have this epoch's data. Those in `announce_to` are sent none."""
     return [one for one in standing.secondaries if one.id not in standing.announce_to]

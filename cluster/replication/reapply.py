@@ -10,9 +10,9 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.remote_primary import PrimaryTrouble
+from holdfast.cluster.replication.remote_primary import PrimaryError
 from holdfast.cluster.replication.source import Source
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.proto.errors import FailedPrecondition, NoLeader, NotLeader, OutcomeUnknown, Unavailable, Unimplemented
 from holdfast.storage.batch import Batch
 
@@ -26,7 +26,7 @@ class Reapplier:
     def __init__(
         self,
         raft: RaftNode,
-        standings: Standings,
+        standings: ReplicationStateTracker,
         receiver: Receiver,
         source: Source,
         propose: Callable[..., Awaitable[Outcome]],
@@ -70,7 +70,7 @@ class Reapplier:
             for node in primary.leader_first:
                 try:
                     proposed = await primary.ask_node(node, CALL, request, wire.Proposed, timeout_s=2 * COMMIT_S)
-                except PrimaryTrouble as trouble:
+                except PrimaryError as trouble:
                     if isinstance(trouble.error, Unimplemented):
                         raise FailedPrecondition("the primary runs an older version: upgrade it first") from None
                     if isinstance(trouble.error, OutcomeUnknown):

@@ -17,7 +17,7 @@ from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication import undo, wire
-from holdfast.cluster.replication.copying import Copying
+from holdfast.cluster.replication.copying import FullCopy
 from holdfast.cluster.replication.records import (
     BOOKMARK_KEY,
     CANARY_KEY,
@@ -25,13 +25,13 @@ from holdfast.cluster.replication.records import (
     Bookmark,
     Canary,
     Mode,
+    ReplicationState,
     Site,
-    Standing,
     decode,
     encode,
 )
-from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePrimary
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY
@@ -73,7 +73,7 @@ _KEYRING_UNREADABLE = (
 _log = structlog.stdlib.get_logger(__name__)
 
 
-class Overtaken(Exception):
+class StateChanged(Exception):
     """The standing or the bookmark changed: begin again with what is so."""
 
 
@@ -98,7 +98,12 @@ class Receiver:
     """See the module. Steps are taken again and again on every node; only the leader of a secondary does anything."""
 
     def __init__(
-        self, raft: RaftNode, network: OtherClusters, standings: Standings, total: ReplicatedTotal, runtime: Runtime
+        self,
+        raft: RaftNode,
+        network: OtherClusters,
+        standings: ReplicationStateTracker,
+        total: ReplicatedTotal,
+        runtime: Runtime,
     ) -> None:
         self._raft = raft
         self._total = total
@@ -131,7 +136,7 @@ class Receiver:
                 await self._copy(primary, standing, bookmark)
             else:
                 await self._follow(primary, bookmark, standing.secondary_id)
-        except PrimaryTrouble as trouble:
+        except PrimaryError as trouble:
             if str(trouble) != self.progress.trouble:
                 _log.warning("primary_trouble", message=str(trouble))
             self.progress.trouble = str(trouble)
@@ -139,7 +144,7 @@ class Receiver:
             if standing.mode is Mode.PERFORMANCE:
                 await self._roll_back_if_stalled()
             return IDLE_S if trouble.refused else TROUBLE_S
-        except Overtaken:
+        except StateChanged:
             return TROUBLE_S
         return 0.0
 
@@ -200,7 +205,7 @@ class Receiver:
     def _leads(self) -> bool:
         return bool(self._raft.reign())
 
-    def _must_copy(self, bookmark: Bookmark, standing: Standing) -> bool:
+    def _must_copy(self, bookmark: Bookmark, standing: ReplicationState) -> bool:
         return (
             not bookmark.digest
             or bookmark.copying
@@ -222,13 +227,13 @@ class Receiver:
 
     # The copy
 
-    async def _copy(self, primary: RemotePrimary, standing: Standing, before: Bookmark | None) -> None:
+    async def _copy(self, primary: RemotePrimary, standing: ReplicationState, before: Bookmark | None) -> None:
         self.progress.state = "copying"
         before = before or Bookmark(epoch="", usable=True, restored_at=self._raft.state.restored_at)
         if not before.held(self._raft.state.restored_at).behind:
             await self._forget_replaced()
         _log.info("replication_copies", primary=primary.site.name, node=primary.node)
-        copying = Copying(self._raft, primary, standing, self.progress, self.commit, before=before)
+        copying = FullCopy(self._raft, primary, standing, self.progress, self.commit, before=before)
         bookmark = await copying.run()
         if bookmark.whole:
             await self._forget_replaced()
@@ -239,7 +244,7 @@ class Receiver:
         assert standing is not None
         self.progress.state = "copying"
         await self._forget_replaced()
-        copying = Copying(self._raft, primary, standing, self.progress, self.commit, before=before)
+        copying = FullCopy(self._raft, primary, standing, self.progress, self.commit, before=before)
         await copying.apply_filter_change(before, pulled)
 
     async def _roll_back_if_stalled(self) -> None:
@@ -255,7 +260,7 @@ class Receiver:
             if BOOKMARK_KEY in batch.written:
                 self._seen = revision
 
-        with suppress(Overtaken):
+        with suppress(StateChanged):
             if await undo.roll_back(self._raft.state, self.bookmark, commit):
                 _log.warning("replication_copy_rolled_back", trouble=self.progress.trouble)
 
@@ -272,10 +277,10 @@ class Receiver:
                 standing = self._standings.following
                 follows = standing is not None and standing.primary is not None and not standing.promoting
                 if self._raft.state.revision(BOOKMARK_KEY) != self._seen or not follows:
-                    raise Overtaken  # by a restore, by another leader, or by who wants no primary any more
+                    raise StateChanged  # by a restore, by another leader, or by who wants no primary any more
                 now_s = self._runtime.monotonic()
                 if pulled.unknown and pulled.at.lineage != bookmark.lineage:
-                    raise PrimaryTrouble(primary.node, FailedPrecondition(_WENT_BACK))
+                    raise PrimaryError(primary.node, FailedPrecondition(_WENT_BACK))
                 if pulled.unknown:
                     _log.warning("replication_too_far_behind", index=bookmark.index, head=pulled.head)
                     await self.commit((), pulled.at, replace(bookmark, digest=b""))
@@ -372,11 +377,11 @@ class Receiver:
         )
         self.progress.repaired += 1
         await self.commit((), pulled.at, replace(bookmark, digest=b""))
-        raise Overtaken
+        raise StateChanged
 
     # Both
 
-    async def commit(self, changes: Iterable[Change], place: wire.Place, bookmark: Bookmark) -> None:
+    async def commit(self, changes: Iterable[Change], place: wire.LogPosition, bookmark: Bookmark) -> None:
         """Have this cluster do what the primary did, if nobody else went on meanwhile. Raises Overtaken, and what
         `propose` raises."""
         await self._follow_feature_level(FeatureLevel(place.feature_level), may_lower=bookmark.copying)
@@ -414,7 +419,7 @@ class Receiver:
         stored, public_key = self._raft.state.values([KEYRING_KEY, PUBLIC_KEY])
         if stored is not None and not can_open(incoming[-1], stored=stored, own_public_key=public_key or b""):
             node = "" if self._primary is None else self._primary.node
-            raise PrimaryTrouble(node, FailedPrecondition(_KEYRING_UNREADABLE))
+            raise PrimaryError(node, FailedPrecondition(_KEYRING_UNREADABLE))
 
     async def _propose(self, batch: Batch) -> int:
         """Have a batch applied if the standing and the bookmark are those that this node has seen."""
@@ -422,12 +427,12 @@ class Receiver:
             batch = await self._retain_keyrings(batch, batch.replicated.changes)
         standing = self._standings.following
         if standing is None or standing.primary is None or standing.promoting:
-            raise Overtaken  # a rollback may be in progress
+            raise StateChanged  # a rollback may be in progress
         seen = Precondition(STANDING_KEY, self._standings.revision), Precondition(BOOKMARK_KEY, self._seen)
         batch = replace(batch, preconditions=(*seen, *batch.preconditions))
         outcome = await self._raft.propose(batch, timeout_s=COMMIT_S)
         if not isinstance(outcome, Applied):
-            raise Overtaken
+            raise StateChanged
         return outcome.revision
 
     async def _retain_keyrings(self, batch: Batch, changes: Iterable[Change]) -> Batch:

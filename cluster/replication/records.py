@@ -152,7 +152,7 @@ class Superseded(msgspec.Struct, frozen=True, kw_only=True):
     mode: Mode = Mode.DR
 
 
-class Standing(msgspec.Struct, frozen=True, kw_only=True):
+class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
     """What the cluster is to others.
 
     epochs: the latest last, which is the current one.
@@ -186,15 +186,15 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     superseded: Superseded | None = None
     promoting: bool = False
     requests_since_ms: int = 0
-    upstream: Standing | None = None
+    upstream: ReplicationState | None = None
     awaiting_secondary: bool = False
 
     @property
-    def following(self) -> Standing | None:
+    def following(self) -> ReplicationState | None:
         """The part by which it is a secondary at present; None where it is none."""
         return self if self.role is Role.SECONDARY else self.upstream
 
-    def part(self, mode: Mode) -> Standing | None:
+    def part(self, mode: Mode) -> ReplicationState | None:
         """What is about secondaries of a kind; None where there is nothing."""
         if self.role is Role.SECONDARY:
             return self if self.mode is mode else None
@@ -216,7 +216,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
             sites.append(following.superseded.site)
         return sites
 
-    def with_filters(self, filters: Mapping[str, Filter]) -> Standing:
+    def with_filters(self, filters: Mapping[str, Filter]) -> ReplicationState:
         """Return a copy in which the performance secondaries and invitations with these ids have these filters."""
 
         def updated(one: _Filtered) -> _Filtered:
@@ -230,7 +230,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
         """The secondaries that have everything of this cluster."""
         return tuple(one for one in self.secondaries if one.mode is Mode.DR)
 
-    def with_following(self, part: Standing) -> Standing:
+    def with_following(self, part: ReplicationState) -> ReplicationState:
         """The same with another such part."""
         return part if self.role is Role.SECONDARY else msgspec.structs.replace(self, upstream=part)
 
@@ -246,7 +246,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
         return self.role is Role.PRIMARY or (self.primary is None and self.superseded is None)
 
 
-class Held(msgspec.Struct, frozen=True, kw_only=True):
+class ConsistentPoint(msgspec.Struct, frozen=True, kw_only=True):
     """A state of one moment: everything up to a revision of an epoch; of none after a restore on this side. behind:
     whether a copy has gone on from there, and is to be undone. requests_since_ms: see Bookmark."""
 
@@ -271,7 +271,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     back: the epoch, the revision and `restored_at` of the state that one can go back to until then.
     extent: see Pulled.
     unsettled: while the state is not whole, the only key ranges that are affected; None if all may be.
-    requests_since_ms: see Standing; None: this was not settled yet. back_requests_since_ms: the same of `back`.
+    requests_since_ms: see ReplicationState; None: this was not settled yet. back_requests_since_ms: the same of `back`.
     """
 
     epoch: str
@@ -295,16 +295,20 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the state is of one moment."""
         return self.usable and not self.copying and self.index >= self.whole_at
 
-    def held(self, restored_at: int) -> Held:
+    def held(self, restored_at: int) -> ConsistentPoint:
         """What this secondary has, or can go back to. restored_at: of its state, see ConsensusStatus."""
         if self.restored_at != restored_at:
-            return Held(epoch="", revision=0, restored_at=restored_at)
+            return ConsistentPoint(epoch="", revision=0, restored_at=restored_at)
         if self.whole:
             since_ms = self.requests_since_ms
-            return Held(epoch=self.epoch, revision=self.revision, restored_at=restored_at, requests_since_ms=since_ms)
+            return ConsistentPoint(
+                epoch=self.epoch, revision=self.revision, restored_at=restored_at, requests_since_ms=since_ms
+            )
         epoch, revision, restored_at = self.back
         since_ms = self.back_requests_since_ms
-        return Held(epoch=epoch, revision=revision, restored_at=restored_at, behind=True, requests_since_ms=since_ms)
+        return ConsistentPoint(
+            epoch=epoch, revision=revision, restored_at=restored_at, behind=True, requests_since_ms=since_ms
+        )
 
 
 class Canary(msgspec.Struct, frozen=True, array_like=True):
@@ -315,7 +319,7 @@ class Canary(msgspec.Struct, frozen=True, array_like=True):
     number: int
 
 
-R = TypeVar("R", Standing, Bookmark)
+R = TypeVar("R", ReplicationState, Bookmark)
 
 
 encode = encode_after_format

@@ -19,7 +19,7 @@ ANSWER_S = 20.0
 """How long a node may take to answer, beside the time that it is to wait for news."""
 
 
-class PrimaryTrouble(Exception):
+class PrimaryError(Exception):
     """A node of the primary did not answer, or refused. What it raised is no error of this node, a Fatal least of all.
 
     refused: by the primary itself, so that no other node would say anything else.
@@ -68,7 +68,7 @@ class RemotePrimary:
         node = self.node
         try:
             return await self.ask_node(node, name, question, form, timeout_s=ANSWER_S + wait_s)
-        except PrimaryTrouble:
+        except PrimaryError:
             if node == self.node:
                 self.turn()
             raise
@@ -80,7 +80,7 @@ class RemotePrimary:
             self.received_bytes += len(answer)
             return wire.decode(answer, form)
         except HoldfastError as error:
-            raise PrimaryTrouble(node, error) from None
+            raise PrimaryError(node, error) from None
 
     async def close(self) -> None:
         """End all sessions."""

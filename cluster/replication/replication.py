@@ -21,12 +21,12 @@ from holdfast.cluster.replication.deletions import DeletionJournal
 from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
 from holdfast.cluster.replication.fencing import Fence
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.records import Filter, Mode, Role, Site, Standing
-from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePrimary
+from holdfast.cluster.replication.records import Filter, Mode, ReplicationState, Role, Site
+from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.shared_writes import SharedWrites, split
 from holdfast.cluster.replication.source import Source
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.replication.transitions import Transitions
 from holdfast.cluster.runtime import Runtime
@@ -66,7 +66,7 @@ class Replication:
         self._on_change = on_change
         self._runtime = runtime
         self._apart: dict[str, str] = {}  # what clusters answered last that were promoted apart from this one
-        self.standings = Standings(raft, self._changed)
+        self.standings = ReplicationStateTracker(raft, self._changed)
         self.total = ReplicatedTotal(raft)
         self.canaries = Canaries(raft, self.standings, runtime)
         self.source = Source(raft, self.standings, self.canaries, self.total, self.site, runtime)
@@ -197,7 +197,7 @@ class Replication:
 
     # What follows from changes
 
-    def _changed(self, before: Standing | None, after: Standing | None) -> None:
+    def _changed(self, before: ReplicationState | None, after: ReplicationState | None) -> None:
         feeds = after is not None and after.feeds
         if feeds != (before is not None and before.feeds):
             if feeds:
@@ -209,7 +209,7 @@ class Replication:
         self.receiver.wake()
         self._on_change()
 
-    def _trust(self, standing: Standing | None) -> None:
+    def _trust(self, standing: ReplicationState | None) -> None:
         """Let the nodes of the other clusters call that this one knows."""
         sites = [] if standing is None else standing.known_sites()
         try:
@@ -263,7 +263,7 @@ class Replication:
                 await self.transitions.secondary_caught_up()
         return ANNOUNCED_EVERY_S
 
-    async def _announce(self, standing: Standing, name: str) -> bool:
+    async def _announce(self, standing: ReplicationState, name: str) -> bool:
         """Inform the old primary, or another secondary of that. Returns whether it knows."""
         told = next((one for one in standing.secondaries if one.id == name), None)
         if told is None:
@@ -278,7 +278,7 @@ class Replication:
             for node in way.nodes:
                 try:
                     await way.ask_node(node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=ANSWER_S)
-                except PrimaryTrouble as trouble:
+                except PrimaryError as trouble:
                     if trouble.refused and self._apart.get(name) != str(trouble.error):
                         self._apart[name] = str(trouble.error)
                         _log.error("replication_promoted_apart", cluster=told.site.name, message=str(trouble))

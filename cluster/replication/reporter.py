@@ -12,8 +12,8 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import Site
-from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePrimary
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
 
 EVERY_S = 1.0
@@ -33,7 +33,7 @@ class Reporter:
         self,
         raft: RaftNode,
         receiver: Receiver,
-        standings: Standings,
+        standings: ReplicationStateTracker,
         site: Callable[[], Site],
         on_reported: OnReported,
         runtime: Runtime,
@@ -108,7 +108,7 @@ class Reporter:
         report = replace(report, echo=self._stamps.get(node, 0.0))
         try:
             answer = await primary.ask_node(node, wire.REPORT, report, wire.Reported, timeout_s=ANSWER_S)
-        except PrimaryTrouble as trouble:
+        except PrimaryError as trouble:
             if trouble.may_have_arrived:
                 self._last_s = self._runtime.monotonic()
             return None

@@ -11,13 +11,13 @@ from holdfast.cluster.replication.records import (
     Filter,
     Invitation,
     Mode,
+    ReplicationState,
     Role,
     Secondary,
     Site,
-    Standing,
     reserve_filters,
 )
-from holdfast.cluster.replication.standing_changes import StandingChanges
+from holdfast.cluster.replication.state_writer import ReplicationStateWriter
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 from holdfast.storage.batch import Batch
 
@@ -25,16 +25,18 @@ SECRET_BYTES = 32
 INVITATIONS_MAX, SECONDARIES_MAX = 16, 16
 
 
-class Secondaries(StandingChanges):
+class Secondaries(ReplicationStateWriter):
     """See the module."""
 
-    async def enable_primary(self, mode: Mode = Mode.DR) -> Standing:
+    async def enable_primary(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Begin the first epoch. A cluster that is a primary stays as it is. A performance secondary becomes one to its
         own secondaries for disaster recovery."""
         standing = self._standings.current
         follows = standing is not None and standing.role is Role.SECONDARY and standing.mode is Mode.PERFORMANCE
         if standing is None or (follows and mode is Mode.DR):
-            return await self._store(Standing(role=Role.PRIMARY, epochs=self._next((), after=0), upstream=standing))
+            return await self._store(
+                ReplicationState(role=Role.PRIMARY, epochs=self._next((), after=0), upstream=standing)
+            )
         return self._primary(mode)
 
     async def invite(
@@ -122,7 +124,7 @@ class Secondaries(StandingChanges):
             known = (*standing.secondaries, *standing.invitations)
         return next((one.filter for one in known if one.id == name and one.mode is Mode.PERFORMANCE), None)
 
-    async def stop_writes_after(self, seconds: int) -> Standing:
+    async def stop_writes_after(self, seconds: int) -> ReplicationState:
         """After how long without a secondary this primary takes no writes; 0 for never."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 

@@ -15,8 +15,8 @@ from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.receiver import COMMIT_S, Receiver
 from holdfast.cluster.replication.records import Mode
-from holdfast.cluster.replication.remote_primary import PrimaryTrouble, RemotePrimary
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import NoLeader, NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.storage.batch import Batch, Precondition, RequestRecord
@@ -74,7 +74,7 @@ def _half_committed() -> OutcomeUnknown:
 class SharedWrites:
     """Replaces `propose` and `duplicate_of` of Consensus on a node of a performance secondary."""
 
-    def __init__(self, raft: RaftNode, receiver: Receiver, standings: Standings) -> None:
+    def __init__(self, raft: RaftNode, receiver: Receiver, standings: ReplicationStateTracker) -> None:
         self._raft = raft
         self._receiver = receiver
         self._standings = standings
@@ -186,7 +186,7 @@ class SharedWrites:
             for node in primary.leader_first:
                 try:
                     answer = await primary.ask_node(node, wire.PROPOSE, question, wire.Proposed, timeout_s=timeout_s)
-                except PrimaryTrouble as trouble:
+                except PrimaryError as trouble:
                     if isinstance(trouble.error, NotLeader | NoLeader):
                         electing = True
                     elif type(trouble.error) is not Unavailable:

@@ -14,12 +14,12 @@ from holdfast.cluster.raft.consensus import Outcome
 from holdfast.cluster.raft.entries import Entry
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
-from holdfast.cluster.replication.backlog import Backlog, Part, Torn
+from holdfast.cluster.replication.backlog import Backlog, BacklogPart, InconsistentState
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.extent import Extent, extent_of
 from holdfast.cluster.replication.ranges import Range, Stored, ranges
-from holdfast.cluster.replication.records import Secondary, Site, Standing, reserve_filters
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.records import ReplicationState, Secondary, Site, reserve_filters
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import retained_keyrings
@@ -45,7 +45,7 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 @dataclass(frozen=True)
-class Heard:
+class SecondaryReport:
     """The latest report of a secondary. at_s: when it came. safe_s: what had been written by then is known to be there,
     and to stay there if it is promoted. contact_s: the time of the latest response that it has confirmed."""
 
@@ -61,7 +61,7 @@ class Source:
     def __init__(
         self,
         raft: RaftNode,
-        standings: Standings,
+        standings: ReplicationStateTracker,
         canaries: Canaries,
         total: ReplicatedTotal,
         site: Callable[[], Site],
@@ -77,7 +77,7 @@ class Source:
         self._news = asyncio.Event()
         self._totalled_s = float("-inf")
         self._answered_s: dict[str, float] = {}
-        self.heard: dict[str, Heard] = {}
+        self.heard: dict[str, SecondaryReport] = {}
         """The latest report of each secondary."""
         self.sent_bytes = 0
 
@@ -156,7 +156,7 @@ class Source:
         if early_s > 0 and asked.wait_ms and self._head - asked.index < PACED_ENTRIES:
             await asyncio.sleep(early_s)
 
-    def _after(self, asked: wire.Pull, extent: Extent) -> Part | bool | None:
+    def _after(self, asked: wire.Pull, extent: Extent) -> BacklogPart | bool | None:
         """What follows a place; None for nothing yet, False when the place is not known."""
         backlog = self._backlog
         if backlog is None:
@@ -164,7 +164,7 @@ class Source:
         if backlog.knows(asked.index, asked.digest):
             try:
                 return backlog.after(asked.index, extent, bytes_max=min(asked.bytes_max, PAGE_BYTES))
-            except Torn:
+            except InconsistentState:
                 return False
         if asked.index > backlog.last and not self._leads:
             raise Unavailable("this node has not come as far yet: ask another one")
@@ -231,7 +231,7 @@ class Source:
         contact_s = float("-inf") if before is None else before.contact_s
         if asked.echo:
             contact_s = max(contact_s, min(asked.echo, now_s))
-        self.heard[asked.secondary] = Heard(asked, now_s, safe_s, contact_s)
+        self.heard[asked.secondary] = SecondaryReport(asked, now_s, safe_s, contact_s)
         return wire.encode(
             wire.Reported(
                 stamp=now_s,
@@ -253,7 +253,7 @@ class Source:
         revisions = (0 if heard is None else heard.report.revision for heard in reports)
         return min(revisions, default=self._raft.state.last_revision)
 
-    def _known(self, name: str, caller: str) -> tuple[Standing, Secondary]:
+    def _known(self, name: str, caller: str) -> tuple[ReplicationState, Secondary]:
         standing = self._standings.current
         if standing is None or not standing.feeds:
             raise _no_primary()
@@ -292,13 +292,13 @@ class Source:
         return self._raft.state.applied.index
 
     @property
-    def _here(self) -> wire.Place:
+    def _here(self) -> wire.LogPosition:
         at = self._raft.state.applied
         return self._place(at.index, at.digest)
 
-    def _place(self, index: int, digest: bytes) -> wire.Place:
+    def _place(self, index: int, digest: bytes) -> wire.LogPosition:
         state = self._raft.state
-        return wire.Place(
+        return wire.LogPosition(
             index, digest, index + state.ahead, state.restored_at, self._raft.lineage, state.feature_level
         )
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs, undo, unsent, wire
-from holdfast.cluster.replication.epochs import Fork, Verdict
+from holdfast.cluster.replication.epochs import EpochRelation, Fork
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.fencing import promotion_delay_s
 from holdfast.cluster.replication.receiver import Receiver
@@ -18,21 +18,21 @@ from holdfast.cluster.replication.records import (
     BOOKMARK_KEY,
     STANDING_KEY,
     Bookmark,
+    ConsistentPoint,
     Epoch,
-    Held,
     Mode,
     Promotion,
+    ReplicationState,
     Role,
     Secondary,
     Site,
-    Standing,
     Superseded,
     encode,
     reserve_filters,
 )
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.secondaries import Secondaries
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
     FailedPrecondition,
@@ -56,7 +56,12 @@ class Transitions(Secondaries):
     """See the module, and StandingChanges."""
 
     def __init__(
-        self, raft: RaftNode, standings: Standings, receiver: Receiver, reporter: Reporter, runtime: Runtime
+        self,
+        raft: RaftNode,
+        standings: ReplicationStateTracker,
+        receiver: Receiver,
+        reporter: Reporter,
+        runtime: Runtime,
     ) -> None:
         super().__init__(raft, standings, runtime)
         self._receiver = receiver
@@ -90,7 +95,7 @@ class Transitions(Secondaries):
         else:
             await self._store(left, Batch(deletes=gone))
 
-    async def demote(self, mode: Mode = Mode.DR) -> Standing:
+    async def demote(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Take no more writes, and be a secondary of a kind that waits to be given a primary. Secondaries get what is
         left."""
         standing = replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())
@@ -113,8 +118,8 @@ class Transitions(Secondaries):
         name: str,
         taken_over: Batch,
         mode: Mode = Mode.DR,
-        upstream: Standing | None = None,
-    ) -> Standing:
+        upstream: ReplicationState | None = None,
+    ) -> ReplicationState:
         """Be a secondary of another cluster. taken_over: see there; what was here is replaced. upstream: of a primary
         that is a performance secondary itself. One for performance keeps its own secondaries. A secondary first retains
         the data that the new primary's history lacks."""
@@ -137,9 +142,15 @@ class Transitions(Secondaries):
         return standing.upstream is not None or bool(standing.own_replicas())
 
     async def _follow(
-        self, site: Site, known: Sequence[Epoch], name: str, taken_over: Batch, mode: Mode, upstream: Standing | None
-    ) -> Standing:
-        standing = Standing(
+        self,
+        site: Site,
+        known: Sequence[Epoch],
+        name: str,
+        taken_over: Batch,
+        mode: Mode,
+        upstream: ReplicationState | None,
+    ) -> ReplicationState:
+        standing = ReplicationState(
             role=Role.SECONDARY,
             epochs=tuple(known),
             primary=site,
@@ -152,7 +163,7 @@ class Transitions(Secondaries):
         if following is not None:  # until the new primary has said otherwise
             standing = replace(standing, stop_writes_after_s=following.stop_writes_after_s)
         if before is not None and self._keeps_replicas(mode):
-            standing = Standing(
+            standing = ReplicationState(
                 role=Role.PRIMARY, epochs=before.epochs, secondaries=before.own_replicas(), upstream=standing
             )
             standing = self._with_fence(standing, before.stop_writes_after_s)
@@ -165,13 +176,13 @@ class Transitions(Secondaries):
         kept = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
         return await self._store(standing, Batch(puts=kept, deletes=taken_over.deletes))
 
-    async def forget_primary(self, mode: Mode) -> Standing:
+    async def forget_primary(self, mode: Mode) -> ReplicationState:
         """Be a secondary that waits to be given a primary. An unfinished copy is rolled back."""
         async with self._promotion:
             self._secondary(mode)
             return await self._detach()
 
-    async def _detach(self) -> Standing:
+    async def _detach(self) -> ReplicationState:
         """Stop receiving from the primary, and roll back an unfinished copy."""
         standing, part = self._standings.current, self._standings.following
         assert standing is not None
@@ -181,7 +192,7 @@ class Transitions(Secondaries):
         await self._roll_back()
         return standing
 
-    async def promote(self, mode: Mode = Mode.DR, *, force: bool) -> Standing:
+    async def promote(self, mode: Mode = Mode.DR, *, force: bool) -> ReplicationState:
         """Be the primary. Where a copy is under way, the state before it is what counts. force: although that is none
         that the present primary had."""
         async with self._promotion:
@@ -205,7 +216,7 @@ class Transitions(Secondaries):
             return None
         return self._runtime.now_ms() - int(self._receiver.lag_s * 1000)
 
-    def _held(self, part: Standing, *, force: bool) -> Held:
+    def _held(self, part: ReplicationState, *, force: bool) -> ConsistentPoint:
         """What can be promoted here. Raises FailedPrecondition when there is nothing."""
         restored_at = self._raft.state.restored_at
         bookmark = self._receiver.bookmark or Bookmark(epoch="", usable=True, restored_at=restored_at)
@@ -219,7 +230,7 @@ class Transitions(Secondaries):
             )
         return held
 
-    async def _become_primary(self, synced_ms: int | None = None) -> Standing:
+    async def _become_primary(self, synced_ms: int | None = None) -> ReplicationState:
         """Once it is stored that this cluster is promoted: from then on nothing that was on its way counts."""
         standing = self._standings.current
         part = None if standing is None else standing.following
@@ -237,7 +248,7 @@ class Transitions(Secondaries):
         own = () if part is standing else standing.epochs  # who followed those goes on with these
         followed = {one.id for one in part.epochs}
         *earlier, new = self._next((*(one for one in own if one.id not in followed), *part.epochs), after=held.revision)
-        made = Standing(
+        made = ReplicationState(
             role=Role.PRIMARY,
             epochs=(*earlier, replace(new, promotion=promotion)),
             secondaries=tuple(secondaries.values()),
@@ -253,7 +264,7 @@ class Transitions(Secondaries):
         _log.warning("replication_promoted", epoch=made.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
 
-    def _with_fence(self, primary: Standing, stop_writes_after_s: int) -> Standing:
+    def _with_fence(self, primary: ReplicationState, stop_writes_after_s: int) -> ReplicationState:
         """Return a new primary's standing with the setting it inherits. A 0.2.0 leader would then accept no writes
         until a secondary follows, so this needs the feature level."""
         if not stop_writes_after_s or self._raft.state.feature_level < FeatureLevel.V0_3:
@@ -296,7 +307,7 @@ class Transitions(Secondaries):
                 " lost, `promote`, `update-primary` and `disable` work with an operation token, without -performance"
             )
 
-    async def _outwait(self, standing: Standing) -> None:
+    async def _outwait(self, standing: ReplicationState) -> None:
         """Wait until the old primary takes no writes any more, where it was to stop without this secondary."""
         if standing.stop_writes_after_s:
             left_s = self._reporter.silence(promotion_delay_s(standing.stop_writes_after_s))
@@ -319,15 +330,15 @@ class Transitions(Secondaries):
             raise FailedPrecondition("this cluster does not replicate (any more)")
         part = standing.part(mode) or standing
         verdict = epochs.compare(part.epochs, theirs)
-        if verdict is Verdict.SAME and part.role is Role.SECONDARY:
+        if verdict is EpochRelation.SAME and part.role is Role.SECONDARY:
             return
-        if verdict is not Verdict.NEWER:
+        if verdict is not EpochRelation.NEWER:
             raise FailedPrecondition(
                 "the two clusters were promoted apart from each other: look which one has the data that counts, and"
                 " demote the other"
             )
         after = epochs.began_after(part.epoch.id, theirs)
-        ended = Standing(
+        ended = ReplicationState(
             role=Role.SECONDARY,
             mode=mode,
             epochs=part.epochs,
@@ -350,7 +361,7 @@ class Transitions(Secondaries):
             await self._retain_before_following(part, pending.epochs, pending.mode)
             await self._follow(pending.site, pending.epochs, pending.secondary_id, Batch(), pending.mode, part.upstream)
 
-    async def _retain_before_following(self, part: Standing, theirs: Sequence[Epoch], mode: Mode) -> None:
+    async def _retain_before_following(self, part: ReplicationState, theirs: Sequence[Epoch], mode: Mode) -> None:
         end = None if part.upstream is None else FIRST_KEYS[Mode.PERFORMANCE]  # the shared data is with its primary
         await self._retain(part.epoch, epochs.find_fork(part.epochs, theirs, mode), FIRST_KEYS[mode], end)
 
@@ -401,7 +412,7 @@ class Transitions(Secondaries):
                 if self._standings.current != standing:
                     return
             changed = replace(changed, upstream=said.upstream)
-        if epochs.compare(part.epochs, said.epochs) is Verdict.NEWER:
+        if epochs.compare(part.epochs, said.epochs) is EpochRelation.NEWER:
             changed = replace(changed, epochs=said.epochs)
         if changed != part:
             await self._store(standing.with_following(changed))

@@ -30,7 +30,7 @@ _PREFIX, _END = cluster_key("unsent/0000.0000")[:-9], cluster_key("unsent/ffff.f
 _ENTRY_OVERHEAD_BYTES = 16
 
 
-class Part(msgspec.Struct, frozen=True):
+class UnsentPart(msgspec.Struct, frozen=True):
     """Up to about PART_BYTES of retained data.
 
     epoch: the epoch in which the data was written.
@@ -68,7 +68,7 @@ async def put_away(
 
     async def flush() -> None:
         nonlocal size, position
-        part = Part(epoch, now_ms, keyring.value, tuple(records), tuple(deletions), fork)
+        part = UnsentPart(epoch, now_ms, keyring.value, tuple(records), tuple(deletions), fork)
         await write([Put(cluster_key(_NAME.format(number, position)), msgspec.msgpack.encode(part))])
         records.clear()
         deletions.clear()
@@ -95,7 +95,7 @@ async def put_away(
     return count
 
 
-def kept(state: StateMachine) -> Iterator[Part]:
+def kept(state: StateMachine) -> Iterator[UnsentPart]:
     """All retained parts, oldest first. Raises Corruption."""
     return (part for _, part in _numbered(state))
 
@@ -110,9 +110,9 @@ def keys(state: StateMachine) -> list[bytes]:
     return [key for key, _ in state.stored_after(_PREFIX, _END)]
 
 
-def _numbered(state: StateMachine) -> Iterator[tuple[int, Part]]:
+def _numbered(state: StateMachine) -> Iterator[tuple[int, UnsentPart]]:
     for key, stored in state.stored_after(_PREFIX, _END):
         try:
-            yield int(key[-9:-5], 16), msgspec.msgpack.decode(stored[8:], type=Part)
+            yield int(key[-9:-5], 16), msgspec.msgpack.decode(stored[8:], type=UnsentPart)
         except MALFORMED:
             raise Corruption("the retained unsent data does not parse: restore this node from its peers") from None

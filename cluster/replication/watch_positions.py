@@ -14,7 +14,7 @@ import msgspec
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.storage.batch import REVISION_BITS
 
 _TAGS = (1 << 63 - REVISION_BITS) - 1
@@ -23,7 +23,7 @@ _TAGS = (1 << 63 - REVISION_BITS) - 1
 class WatchPositions:
     """Translates this node's revisions into watch positions."""
 
-    def __init__(self, raft: RaftNode, standings: Standings, receiver: Receiver) -> None:
+    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, receiver: Receiver) -> None:
         self._raft = raft
         self._standings = standings
         self._receiver = receiver

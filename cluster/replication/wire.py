@@ -9,7 +9,16 @@ import msgspec
 
 from holdfast.cluster.raft.entries import Count
 from holdfast.cluster.replication.ranges import Range, Stored
-from holdfast.cluster.replication.records import Canary, Epoch, Invitation, KeyRange, Mode, Secondary, Site, Standing
+from holdfast.cluster.replication.records import (
+    Canary,
+    Epoch,
+    Invitation,
+    KeyRange,
+    Mode,
+    ReplicationState,
+    Secondary,
+    Site,
+)
 from holdfast.storage.batch import Batch, Change
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
@@ -24,7 +33,7 @@ PULL, COMPARE, READ, REPORT, SUPERSEDE, PROPOSE = (
 )
 
 
-class Place(msgspec.Struct, frozen=True, array_like=True):
+class LogPosition(msgspec.Struct, frozen=True, array_like=True):
     """A place in the primary's log, and how far its revisions had come.
 
     restored_at: see ConsensusStatus. lineage: which recoveries from a lost quorum the primary descends from.
@@ -71,7 +80,7 @@ class Pulled(msgspec.Struct, frozen=True):
     sent_ms: by the wall clock of the primary.
     filter_change: leads from the secondary's extent to `extent`; None if it has to compare everything."""
 
-    at: Place
+    at: LogPosition
     head: Count
     changes: tuple[Change, ...] = ()
     unknown: bool = False
@@ -101,7 +110,7 @@ class Compared(msgspec.Struct, frozen=True):
     clusters have it, and its revision. retained: retained keyrings, in the same form. retained_next: the cursor of
     their next page, if there is one."""
 
-    at: Place
+    at: LogPosition
     ranges: tuple[Range, ...]
     end: bool
     keyring: tuple[int, bytes]
@@ -126,7 +135,7 @@ class Read(SecondaryRequest, frozen=True):
 class Records(msgspec.Struct, frozen=True):
     """complete: whether these are all; otherwise ask on from the last one."""
 
-    at: Place
+    at: LogPosition
     records: tuple[Stored, ...]
     complete: bool
 
@@ -190,7 +199,7 @@ class Reported(msgspec.Struct, frozen=True):
     site: Site
     head: Count
     stop_writes_after_s: int = 0
-    upstream: Standing | None = None
+    upstream: ReplicationState | None = None
     siblings: tuple[Secondary, ...] = ()
     replicated: Count = 0
     reserved_filters: tuple[Invitation, ...] = ()

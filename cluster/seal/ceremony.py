@@ -192,13 +192,13 @@ def check_nonce(given: str, nonce: str, *, field: str = "nonce") -> None:
         )
 
 
-def under_way(what: str, nonce: str) -> FailedPrecondition:
+def already_in_progress(what: str, nonce: str) -> FailedPrecondition:
     """Return the error for starting a ceremony while one of the same kind is in progress."""
     return FailedPrecondition(
         f"a {what} is already in progress (nonce {nonce}): finish or cancel it first", details={"nonce": nonce}
     )
 
 
-def none_under_way(what: str, command: str) -> FailedPrecondition:
+def not_in_progress(what: str, command: str) -> FailedPrecondition:
     """Return the error for a share or a cancellation when no ceremony is in progress."""
     return FailedPrecondition(f"no {what} is in progress: it was finished or cancelled, or never started (`{command}`)")

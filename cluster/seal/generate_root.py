@@ -21,9 +21,9 @@ from holdfast.cluster.seal.ceremony import (
     CeremonyStore,
     CeremonyView,
     ShareCollector,
+    already_in_progress,
     check_nonce,
-    none_under_way,
-    under_way,
+    not_in_progress,
 )
 from holdfast.cluster.seal.recipients import Recipients
 from holdfast.cluster.seal.seal import SealManager
@@ -126,7 +126,7 @@ class GenerateRoot:
         async with self._lock:
             view = await self._store.open()
             if view.record is not None:
-                raise under_way(self._what, view.record.nonce)
+                raise already_in_progress(self._what, view.record.nonce)
             view.record = RootRecord(
                 nonce=self._runtime.random_bytes(NONCE_BYTES).hex(), otp=otp or generated_otp, recipients=recipients
             )
@@ -177,7 +177,7 @@ class GenerateRoot:
 
     def _active_record(self, view: CeremonyView[RootRecord]) -> RootRecord:
         if view.record is None:
-            raise none_under_way(self._what, self._begin)
+            raise not_in_progress(self._what, self._begin)
         return view.record
 
     async def _commit(self, view: CeremonyView[RootRecord]) -> None:

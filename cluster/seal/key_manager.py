@@ -11,10 +11,10 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import key_policy, reencryption, rotation
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.records import PUBLIC_KEY
-from holdfast.cluster.seal.reencryption import Pass, Reencryption
+from holdfast.cluster.seal.reencryption import Reencryption, ReencryptionPass
 from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.cluster.seal.usage import BLOCK, EncryptionCount, promoted, standing_of, went_back
+from holdfast.cluster.seal.usage import BLOCK, EncryptionCount, count_was_rolled_back, load_replication_state, promoted
 from holdfast.proto.errors import Corruption
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.key_wrapping import public_key
@@ -28,13 +28,13 @@ BUSY_S = 0.01
 """The minimum pause between re-encryption steps, so that re-encryption cannot monopolize a node."""
 
 
-class Seen(msgspec.Struct, frozen=True, kw_only=True):
+class KeyStatistics(msgspec.Struct, frozen=True, kw_only=True):
     """The key status at the latest step. `encryptions` is the number that all nodes reserved under the term."""
 
     term: int
     terms: int
     encryptions: int
-    reencryption: Pass | None
+    reencryption: ReencryptionPass | None
 
 
 class KeyManager:
@@ -61,7 +61,7 @@ class KeyManager:
         self._count = EncryptionCount(consensus, seal, block=block)
         self._reencryption = Reencryption(consensus, seal, runtime=runtime)
         self.retirement = Retirement(consensus, seal)
-        self.seen: Seen | None = None
+        self.seen: KeyStatistics | None = None
         """For metrics; None while this node is not maintaining the keys."""
 
     async def step(self) -> float:
@@ -70,7 +70,7 @@ class KeyManager:
             self.seen = None
             self.retirement.reset()
             return IDLE_S
-        standing = await standing_of(self._consensus)
+        standing = await load_replication_state(self._consensus)
         if standing is not None:
             await self._store_public_key()
         if standing is not None and standing.following is not None:
@@ -78,7 +78,7 @@ class KeyManager:
             policy = await self._secondary_policy()
             return _pause_s(await self.retirement.step(policy), policy)
         policy = await self._primary_policy()
-        if await went_back(self._consensus, self._seal.barrier):
+        if await count_was_rolled_back(self._consensus, self._seal.barrier):
             why, reserved = "restore", 0
         elif await promoted(self._consensus, standing):
             why, reserved = "promotion", 0
@@ -129,7 +129,7 @@ class KeyManager:
     async def _look(self, reserved: int) -> None:
         term = rotation.key_term(self._seal)
         progress = await reencryption.load(Transaction(self._consensus, self._seal.barrier))
-        self.seen = Seen(term=term.term, terms=term.terms, encryptions=reserved, reencryption=progress)
+        self.seen = KeyStatistics(term=term.term, terms=term.terms, encryptions=reserved, reencryption=progress)
 
     def _due(self, policy: KeyPolicy, reserved: int) -> str:
         """Return the reason why a rotation is due, or an empty string."""

@@ -25,7 +25,7 @@ from holdfast.cluster.seal.key_sender import (
     DELIVER_CALL,
     OFFER_CALL,
     Delivery,
-    Offered,
+    OfferResponse,
 )
 from holdfast.cluster.seal.key_transfer import PendingKey
 from holdfast.cluster.seal.seal import SealManager
@@ -173,11 +173,11 @@ class KeyReceiver:
         if not self._seal.initialized:
             raise Uninitialized("this node has not yet received the cluster's keys from its peers; try again")
         if not self._seal.sealed:
-            return msgspec.msgpack.encode(Offered(None))
+            return msgspec.msgpack.encode(OfferResponse(None))
         await self._await_contact()
         pending = self._new_request()
         self._pending[caller] = self._runtime.monotonic(), pending
-        return msgspec.msgpack.encode(Offered(pending.request))
+        return msgspec.msgpack.encode(OfferResponse(pending.request))
 
     async def _delivered(self, caller: str, payload: bytes) -> bytes:
         self._check_member(caller)

@@ -44,7 +44,7 @@ ASKS_WINDOW_S = 60.0
 _log = structlog.stdlib.get_logger(__name__)
 
 
-class Offered(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class OfferResponse(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A member's response to an offer. `request` is None if the member is already unsealed."""
 
     request: KeyRequest | None
@@ -57,7 +57,7 @@ class Delivery(Redacted, frozen=True, forbid_unknown_fields=True):
     wrapped: bytes
 
 
-class Result(msgspec.Struct, frozen=True):
+class UnsealResult(msgspec.Struct, frozen=True):
     """The result of a cluster-wide unseal for one member.
 
     unsealed: whether the member is unsealed now.
@@ -117,7 +117,7 @@ class KeySender:
         self._admit(caller)
         return await self._wrapped_for(caller, decode_message(payload, KeyRequest, "a request for the root key"))
 
-    async def unseal_members(self, *, rotated: bool = False) -> list[Result]:
+    async def unseal_members(self, *, rotated: bool = False) -> list[UnsealResult]:
         """Unseal all other members on behalf of the share holders who just submitted a threshold of shares here.
 
         Return one result per other member. A failure on one member does not affect the others.
@@ -130,16 +130,16 @@ class KeySender:
             tasks = [group.create_task(self._unseal(name, offer)) for name in members if name != self._node_id]
         return [task.result() for task in tasks]
 
-    async def _unseal(self, node_id: str, offer: bytes) -> Result:
+    async def _unseal(self, node_id: str, offer: bytes) -> UnsealResult:
         try:
             offered = await self._calls.call(node_id, OFFER_CALL, offer, timeout_s=CALL_TIMEOUT_S)
-            request = decode_message(offered, Offered, "the peer's response").request
+            request = decode_message(offered, OfferResponse, "the peer's response").request
             if request is None:
-                return Result(node_id, unsealed=True, already=True)
+                return UnsealResult(node_id, unsealed=True, already=True)
             await self._reported("ceremony", node_id, self._deliver(node_id, request))
         except HoldfastError as error:
-            return Result(node_id, unsealed=False, reason=error.message)
-        return Result(node_id, unsealed=True)
+            return UnsealResult(node_id, unsealed=False, reason=error.message)
+        return UnsealResult(node_id, unsealed=True)
 
     async def _deliver(self, node_id: str, request: KeyRequest) -> bytes:
         wrapped = await self._wrapped_for(node_id, request)

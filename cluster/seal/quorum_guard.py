@@ -77,7 +77,7 @@ class RemovalGuard:
 # counts as lost contact, whatever the current contact age is.
 
 
-class Verdict(enum.Enum):
+class WatchResult(enum.Enum):
     """The result of an observation. LOST and SLEPT require sealing: there was no contact, or no observation, for the
     grace period.
     """
@@ -112,7 +112,7 @@ class QuorumWatch:
         """The time of the last observation."""
         return self._seen_s
 
-    def observe(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> Verdict:
+    def observe(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> WatchResult:
         """Record an observation. After returning LOST or SLEPT once, the watch is idle until it sees contact again.
 
         contact_age_s: the age of the last quorum contact, or the uptime if there was none. Read it after `now_s`, so
@@ -127,8 +127,8 @@ class QuorumWatch:
         # The first observation after a pause does not count; the next one decides.
         self._armed = fresh and not slept
         if lost:
-            return Verdict.SLEPT if slept else Verdict.LOST
-        return Verdict.HOLD
+            return WatchResult.SLEPT if slept else WatchResult.LOST
+        return WatchResult.HOLD
 
     def opened(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> None:
         """Record that the node was just unsealed, and forget any earlier loss of contact."""
@@ -229,10 +229,10 @@ class QuorumGuard:
         now_s = self._runtime.monotonic()
         age_s, alone = self._consensus.contact()
         verdict = watch.observe(now_s, age_s, alone=alone)
-        if verdict is Verdict.HOLD or self._seal.sealed:
+        if verdict is WatchResult.HOLD or self._seal.sealed:
             return
         self.lost_quorum = True
-        if verdict is Verdict.SLEPT:
+        if verdict is WatchResult.SLEPT:
             reason = f"this node was paused for {now_s - before_s:.1f} s, longer than the grace of {self._grace_s:g} s"
         else:
             reason = f"contact with a quorum was lost for {self._grace_s:g} s"

@@ -43,7 +43,7 @@ class Recipients(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         )
 
 
-def checked(kind: str, keys: Sequence[str], count: int) -> Recipients:
+def validate_recipients(kind: str, keys: Sequence[str], count: int) -> Recipients:
     """Return exactly `count` recipients, after a trial encryption to each.
 
     Raises InvalidArgument, or Unimplemented if the library is not installed on this node.

@@ -21,7 +21,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.cluster.seal.usage import standing_of
+from holdfast.cluster.seal.usage import load_replication_state
 from holdfast.storage import envelope
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Record
@@ -46,7 +46,7 @@ TIMEOUT_S = 10.0
 _REWRITTEN_BYTES_MAX = MAX_BATCH_BYTES // 2
 
 
-class Pass(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class ReencryptionPass(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The progress of a re-encryption pass.
 
     target: the key term that records are re-encrypted under.
@@ -65,12 +65,12 @@ class Pass(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     requests_gone_ms: int = 0
 
 
-async def load(transaction: Transaction) -> Pass | None:
+async def load(transaction: Transaction) -> ReencryptionPass | None:
     """Return the latest pass, if any. Raises Corruption."""
     stored = await transaction.get(PATH)
     if stored is None:
         return None
-    return decode_after_format(stored, Pass, "the progress of the re-encryption")
+    return decode_after_format(stored, ReencryptionPass, "the progress of the re-encryption")
 
 
 class Reencryption:
@@ -103,7 +103,7 @@ class Reencryption:
         if at is None or at.target < active:
             if not policy.reencrypt or len(barrier.keyring.terms) == 1:
                 return None
-            began = Pass(
+            began = ReencryptionPass(
                 target=active,
                 started_ms=self._runtime.now_ms(),
                 requests_gone_ms=self._consensus.status().cluster_time_ms + REQUESTS_GONE_MS,
@@ -115,7 +115,7 @@ class Reencryption:
         await self._drop_terms(at, policy)
         return None
 
-    async def _advance(self, transaction: Transaction, at: Pass) -> int:
+    async def _advance(self, transaction: Transaction, at: ReencryptionPass) -> int:
         """Skip up-to-date pages until one has old records, and rewrite those."""
         barrier = self._seal.barrier
         own = barrier.physical(PATH)
@@ -138,7 +138,7 @@ class Reencryption:
         await self._commit(transaction, at, [])
         return 0
 
-    async def _rewrite(self, transaction: Transaction, at: Pass, old: list[tuple[bytes, Record]]) -> int:
+    async def _rewrite(self, transaction: Transaction, at: ReencryptionPass, old: list[tuple[bytes, Record]]) -> int:
         if len(old) == 1 and len(old[0][1].value) > _REWRITTEN_BYTES_MAX:
             # The record may fill a whole batch, so it is written alone; the next step then skips it.
             done = await self._commit(None, at, old)
@@ -146,7 +146,9 @@ class Reencryption:
             done = await self._commit(transaction, msgspec.structs.replace(at, rewritten=at.rewritten + len(old)), old)
         return len(old) if done else 0
 
-    async def _commit(self, transaction: Transaction | None, at: Pass, old: list[tuple[bytes, Record]]) -> bool:
+    async def _commit(
+        self, transaction: Transaction | None, at: ReencryptionPass, old: list[tuple[bytes, Record]]
+    ) -> bool:
         """Rewrite records and, given a transaction, store the cursor. Return False on a concurrent write."""
         barrier = self._seal.barrier
         if transaction is None:
@@ -161,7 +163,7 @@ class Reencryption:
         )
         return isinstance(await self._consensus.propose(batch, timeout_s=TIMEOUT_S), Applied)
 
-    async def _drop_terms(self, at: Pass, policy: KeyPolicy) -> None:
+    async def _drop_terms(self, at: ReencryptionPass, policy: KeyPolicy) -> None:
         """Drop the terms that no record uses and that the policy does not retain."""
         if self._consensus.status().cluster_time_ms < at.requests_gone_ms:
             return
@@ -181,7 +183,7 @@ class Reencryption:
 
     async def _secondaries_may_lose_keys(self) -> bool:
         """Return whether a secondary may run release 0.2.0, which does not retain the keys that its records need."""
-        standing, seal = await standing_of(self._consensus), await self._consensus.get(SEAL_KEY)
+        standing, seal = await load_replication_state(self._consensus), await self._consensus.get(SEAL_KEY)
         if standing is None or not standing.secondaries or seal is None:
             return False
         return level_of(seal.value) < FeatureLevel.V0_3

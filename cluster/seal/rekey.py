@@ -25,9 +25,9 @@ from holdfast.cluster.seal.ceremony import (
     CeremonyStore,
     CeremonyView,
     ShareCollector,
+    already_in_progress,
     check_nonce,
-    none_under_way,
-    under_way,
+    not_in_progress,
 )
 from holdfast.cluster.seal.initialize import split_counts
 from holdfast.cluster.seal.recipients import Recipients
@@ -155,7 +155,7 @@ class Rekey:
         async with self._lock:
             view = await self._store.open()
             if view.record is not None:
-                raise under_way(_WHAT, view.record.nonce)
+                raise already_in_progress(_WHAT, view.record.nonce)
             if rotate_root_key:
                 await self._rotation().check()
             record = RekeyRecord(
@@ -365,7 +365,7 @@ class Rekey:
 
 def _active_record(view: CeremonyView[RekeyRecord]) -> RekeyRecord:
     if view.record is None:
-        raise none_under_way(_WHAT, _BEGIN)
+        raise not_in_progress(_WHAT, _BEGIN)
     return view.record
 
 

@@ -20,7 +20,7 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.replication.extent import FIRST_KEYS
-from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Bookmark, Standing, decode
+from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Bookmark, ReplicationState, decode
 from holdfast.cluster.seal import reencryption, retained_keyrings
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.reencryption import PAGE, PAGES_PER_STEP_MAX, REQUESTS_GONE_MS, TIMEOUT_S
@@ -124,7 +124,7 @@ class Retirement:
 
     async def _ownership(self) -> _Ownership:
         record = await self._consensus.get(STANDING_KEY)
-        following = None if record is None else decode(record.value, Standing).following
+        following = None if record is None else decode(record.value, ReplicationState).following
         guard = Precondition(STANDING_KEY, 0 if record is None else record.revision)
         return _Ownership(None if following is None else FIRST_KEYS[following.mode], guard)
 

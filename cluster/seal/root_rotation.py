@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.cluster.replication.records import STANDING_KEY, Standing, decode
+from holdfast.cluster.replication.records import STANDING_KEY, ReplicationState, decode
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.key_sender import Result
+from holdfast.cluster.seal.key_sender import UnsealResult
 from holdfast.cluster.seal.providers.wraps import Renewal
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY
 from holdfast.cluster.seal.seal import SealManager
@@ -39,7 +39,7 @@ class RootRotation:
         seal: SealManager,
         *,
         renew_wraps: Callable[[bytes], Awaitable[Renewal]],
-        unseal_members: Callable[[], Awaitable[Sequence[Result]]],
+        unseal_members: Callable[[], Awaitable[Sequence[UnsealResult]]],
         runtime: Runtime,
     ) -> None:
         self._consensus = consensus
@@ -89,7 +89,7 @@ class RootRotation:
         level_of(None if seal is None else seal.value).require(FeatureLevel.V0_3, "Rotating the root key")
         if record is None:
             return [], Precondition(STANDING_KEY, 0)
-        standing = decode(record.value, Standing)
+        standing = decode(record.value, ReplicationState)
         if standing.following is not None:
             raise FailedPrecondition("a secondary cannot rotate the root key: rotate it at the primary")
         sites = [site for secondary in standing.secondaries for site in (secondary.site, *secondary.heirs)]

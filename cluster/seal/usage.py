@@ -11,7 +11,7 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
-from holdfast.cluster.replication.records import STANDING_KEY, Standing, decode
+from holdfast.cluster.replication.records import STANDING_KEY, ReplicationState, decode
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.storage.barrier import Barrier
@@ -47,13 +47,13 @@ async def reserved(transaction: Transaction, term: int) -> int:
     return usage.reserved if usage.term == term else 0
 
 
-async def standing_of(consensus: Consensus) -> Standing | None:
+async def load_replication_state(consensus: Consensus) -> ReplicationState | None:
     """Return the cluster's replication state, or None if replication is not enabled."""
     stored = await consensus.get(STANDING_KEY)
-    return None if stored is None else decode(stored.value, Standing)
+    return None if stored is None else decode(stored.value, ReplicationState)
 
 
-async def promoted(consensus: Consensus, standing: Standing | None) -> bool:
+async def promoted(consensus: Consensus, standing: ReplicationState | None) -> bool:
     """Return whether this cluster was promoted since the last rotation.
 
     Its former primary has its own count, and may keep encrypting under the same key, unaware of the promotion.
@@ -62,7 +62,7 @@ async def promoted(consensus: Consensus, standing: Standing | None) -> bool:
     return standing is not None and keyring is not None and keyring.revision <= standing.epoch.after
 
 
-async def went_back(consensus: Consensus, barrier: Barrier) -> bool:
+async def count_was_rolled_back(consensus: Consensus, barrier: Barrier) -> bool:
     """Return whether a restore rolled back or removed the count, so that the key's real usage is unknown.
 
     A restore sets every record's revision to its own. The count is rewritten only after this check, and a rotation

@@ -55,7 +55,7 @@ class CopyState(Protocol):
 
 
 @dataclass(frozen=True)
-class Made:
+class SnapshotPart:
     """A part of a snapshot file: the header, a block or the trailer. `expected_bytes` estimates the file's size."""
 
     data: bytes
@@ -82,7 +82,7 @@ class SnapshotMaker:
         self._bytes_per_s = bytes_per_s
         self._busy = False
 
-    async def make(self) -> AsyncGenerator[Made, None]:
+    async def make(self) -> AsyncGenerator[SnapshotPart, None]:
         """Yield the parts of a file in order. The snapshot is verified if the iterator ends without an error.
 
         Always close the iterator. Raises Overloaded while another snapshot is being created, and Corruption.
@@ -189,7 +189,7 @@ class _SnapshotJob:
         self._worker = worker
         self._store: Store | None = None
 
-    async def parts(self) -> AsyncIterator[Made]:
+    async def parts(self) -> AsyncIterator[SnapshotPart]:
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self._worker, self._open)
         survey = Survey()
@@ -198,13 +198,13 @@ class _SnapshotJob:
         metadata = self._maker.metadata(self._copied, survey)
         writer, again = SnapshotWriter(), Survey()
         expected = survey.size + survey.size // BLOCK_BYTES * 4 + 1024
-        yield Made(writer.head(metadata), metadata, expected)
+        yield SnapshotPart(writer.head(metadata), metadata, expected)
         async for block in self._blocks():
             again.add(block)
-            yield Made(writer.block(block.data), metadata, expected)
+            yield SnapshotPart(writer.block(block.data), metadata, expected)
         if (again.size, again.counts, again.digest.digest()) != (survey.size, survey.counts, survey.digest.digest()):
             raise Corruption("two readings of the same copy of the state differ: check this node's memory and disk")
-        yield Made(writer.end(), metadata, expected)
+        yield SnapshotPart(writer.end(), metadata, expected)
         _log.info("snapshot_file_made", index=metadata.index, size_bytes=writer.size)
 
     def _open(self) -> None:

@@ -33,7 +33,7 @@ _TOKEN = re.compile(
 )
 
 
-class Misplaced(Exception):
+class HclError(Exception):
     """An error at an offset of the text. `located` converts it to an API error."""
 
     def __init__(self, at: int, what: str) -> None:
@@ -61,7 +61,7 @@ class Lines:
 
 def refuse(at: int, what: str) -> Never:
     """Raise Misplaced for an offset."""
-    raise Misplaced(at, what)
+    raise HclError(at, what)
 
 
 def tokenize(text: str) -> list[Token]:

@@ -127,7 +127,7 @@ class _Lane:
             self._failed(type(error).__name__)
             if not self._failing:
                 self._failing = True
-                log.error("audit_device_fails", device=self._device.name, error=said(error))
+                log.error("audit_device_fails", device=self._device.name, error=describe_error(error))
         finally:
             self._in_flight -= len(entries)
             for waiting in batch:
@@ -142,7 +142,7 @@ class _Lane:
             self._on_failure(self._device.name, error)
 
 
-def said(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return a description of a device's error that is safe to log."""
     if isinstance(error, HoldfastError):
         return error.message

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 import structlog
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.audit.broker import AuditBroker, FailureListener, said
+from holdfast.core.audit.broker import AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_BYTES
 from holdfast.core.audit.table import TABLE_PATH, Device, decode
@@ -99,7 +99,7 @@ class _Enabled:
                 self._sink = await self._kind.open(self.device.settings, self._chain(), node_id=self._node_id)
             except (OSError, HoldfastError) as error:
                 self._retry_at = now + REOPEN_S
-                log.error("audit_device_not_open", device=self._path, error=said(error))
+                log.error("audit_device_not_open", device=self._path, error=describe_error(error))
                 raise
             return self._sink
 
@@ -113,7 +113,7 @@ class _Enabled:
                 await self._sink.close()
 
 
-class Elsewhere(Protocol):
+class PeerTester(Protocol):
     """Tests a device on the other nodes of the cluster."""
 
     async def __call__(self, path: str, device: Device) -> tuple[Mapping[str, str], Sequence[str]]:
@@ -137,7 +137,7 @@ class AuditDevices:
         runtime: Runtime,
         on_failure: FailureListener | None = None,
         on_outage: Callable[[], None] | None = None,
-        elsewhere: Elsewhere | None = None,
+        elsewhere: PeerTester | None = None,
     ) -> None:
         self.types = types
         self._elsewhere = elsewhere
@@ -217,7 +217,7 @@ class AuditDevices:
                 async with asyncio.timeout(TEST_S):
                     await candidate.record(self._event("audit_device_test", {"device": path}).encode())
             except Exception as error:  # noqa: BLE001  (a plug-in: whatever it raises, the device is of no use)
-                problem = said(error)
+                problem = describe_error(error)
             yield problem
         finally:
             await candidate.close()

@@ -102,9 +102,9 @@ class AuditEngine:
             raise InvalidArgument(f"no such type of audit device; the available types are: {available}", field="type")
         options: dict[str, str] = ctx.data["options"] or {}
         accepted = self._devices.types[kind].options
-        if not options.keys() <= accepted.keys() | table.SETTLED.keys():
+        if not options.keys() <= accepted.keys() | table.FIXED_OPTIONS.keys():
             raise InvalidArgument(f"the device has no such option; it accepts: {', '.join(accepted)}", field="options")
-        for name, value in table.SETTLED.items():
+        for name, value in table.FIXED_OPTIONS.items():
             if options.get(name, value).lower() != value:
                 raise InvalidArgument(
                     f"{name} is always {value or 'empty'} in Holdfast: omit this option", field="options"

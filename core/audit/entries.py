@@ -14,7 +14,7 @@ import msgspec
 from holdfast.storage.redacted import Redacted
 
 
-class Asker(Redacted, frozen=True):
+class AuditCaller(Redacted, frozen=True):
     """The caller as recorded in a request's entries, with the token and its accessor hashed.
 
     json: the encoded `auth` object. It is half of each line, so it is cached with the token.
@@ -25,7 +25,7 @@ class Asker(Redacted, frozen=True):
     json: msgspec.Raw
 
 
-def asker(
+def audit_caller(
     *,
     token: str = "",
     accessor: str = "",
@@ -33,7 +33,7 @@ def asker(
     policies: tuple[str, ...] = (),
     entity_id: str = "",
     identity_policies: tuple[str, ...] = (),
-) -> Asker:
+) -> AuditCaller:
     """Build and encode the caller part of an entry."""
     fields = {
         "client_token": token,
@@ -43,14 +43,14 @@ def asker(
         "entity_id": entity_id,
         "identity_policies": identity_policies,
     }
-    return Asker(token, policies, msgspec.Raw(msgspec.json.encode(fields)))
+    return AuditCaller(token, policies, msgspec.Raw(msgspec.json.encode(fields)))
 
 
 Hashed = msgspec.Raw
 """The hashed data of a repeatable response, encoded as JSON."""
 
 
-_ANONYMOUS = asker()
+_ANONYMOUS = audit_caller()
 
 
 class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,7 +79,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     remote_address: str = ""
     forwarded_by: str = ""
     certificate: str = ""
-    asker: Asker = _ANONYMOUS
+    asker: AuditCaller = _ANONYMOUS
     data: Any = None
     error: str = ""
     response: Any = None
@@ -132,7 +132,7 @@ def start_of(kind: str, time: str) -> bytes:
     return b'{"time":"%b","type":"%b",' % (time.encode(), kind.encode())
 
 
-AROUND_ANSWER = b',"response":{"data":', b',"warnings":0}}'
+AROUND_RESPONSE = b',"response":{"data":', b',"warnings":0}}'
 """The bytes before and after the hashed data of a response without warnings, up to the end of the line."""
 
 

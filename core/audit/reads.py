@@ -10,8 +10,8 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.audit.entries import AROUND_ANSWER, AuditEntry, Hashed, start_of
-from holdfast.core.audit.trail import Standing, hashed, members_of, serial_number
+from holdfast.core.audit.entries import AROUND_RESPONSE, AuditEntry, Hashed, start_of
+from holdfast.core.audit.trail import AuditContext, hashed, response_fields, serial_number
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import HoldfastError
 
@@ -33,7 +33,7 @@ class ReadLines:
         self._before_path = self._after_path = b""
 
     def of(
-        self, context: Standing, request: Request, answer: Response | HoldfastError | None, decided: str
+        self, context: AuditContext, request: Request, answer: Response | HoldfastError | None, decided: str
     ) -> Sequence[bytes]:
         """Return the lines of one read without parameters.
 
@@ -66,14 +66,14 @@ class ReadLines:
         outcome: dict[str, Any] = (
             {"error": answer.reason}
             if isinstance(answer, HoldfastError)
-            else members_of(hasher, answer, context.clear_keys[1])
+            else response_fields(hasher, answer, context.clear_keys[1])
         )
         about = [before + path + after]
         entry = self._entry(context, request)
         entry = msgspec.structs.replace(entry, type="response", time=self._answered, about=about, **outcome)
         return request_line, entry.encode()
 
-    def _begin(self, context: Standing, request: Request, like: tuple[Any, ...]) -> None:
+    def _begin(self, context: AuditContext, request: Request, like: tuple[Any, ...]) -> None:
         """Encode the parts that similar reads share. All but the last two items of `like` are also the same across
         batches.
         """
@@ -84,7 +84,7 @@ class ReadLines:
         self._before_path = b"".join((start, _json(request.id), after_id))
         self._after_path = b"".join((after_path, _json(request.remote_address), end))
 
-    def _entry(self, context: Standing, request: Request) -> AuditEntry:
+    def _entry(self, context: AuditContext, request: Request) -> AuditEntry:
         assert context.asker is not None, "set whenever there is a hasher"
         assert context.place is not None, "set by the decision"
         return AuditEntry(
@@ -101,5 +101,5 @@ class ReadLines:
         )
 
 
-_ANSWER, _END = AROUND_ANSWER
+_ANSWER, _END = AROUND_RESPONSE
 _json = msgspec.json.Encoder().encode

@@ -17,7 +17,7 @@ DEVICES_MAX = 16
 """The maximum number of enabled devices."""
 
 
-SETTLED: Mapping[str, str] = {"format": "json", "hmac_accessor": "true", "log_raw": "false", "prefix": ""}
+FIXED_OPTIONS: Mapping[str, str] = {"format": "json", "hmac_accessor": "true", "log_raw": "false", "prefix": ""}
 """Options of Vault's audit devices that have a fixed value in Holdfast."""
 
 
@@ -33,7 +33,7 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def settings(self) -> dict[str, str]:
         """The type-specific options."""
-        return {name: value for name, value in self.options.items() if name not in SETTLED}
+        return {name: value for name, value in self.options.items() if name not in FIXED_OPTIONS}
 
 
 class _Table(msgspec.Struct, frozen=True, kw_only=True):

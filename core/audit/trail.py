@@ -13,14 +13,14 @@ from cryptography import x509
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, has_many_values, is_expensive_value, loads
 from holdfast.core.audit.broker import AuditBroker, AuditSource
-from holdfast.core.audit.entries import Asker, AuditEntry, Hashed, asker
+from holdfast.core.audit.entries import AuditCaller, AuditEntry, Hashed, audit_caller
 from holdfast.core.audit.hashing import KEY_PATH, UNAUTHENTICATED, Hasher
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.namespaces import Place
+from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.request_data import canonical_json, is_prepared
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, Response, StoredJson
-from holdfast.core.tokens import Known, TokenEntry
+from holdfast.core.tokens import AuthenticatedToken, TokenEntry
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 
@@ -31,7 +31,7 @@ _UNAUTHENTICATED_CLEAR_CHARS_MAX = 2048
 """The longest value, as JSON, that `audit_non_hmac_request_keys` leaves unhashed in a request without a valid token."""
 
 
-class Standing(NamedTuple):
+class AuditContext(NamedTuple):
     """The audit state that equal requests share, cached with their decision. The fields are those of AuditTrail."""
 
     broker: AuditBroker | None
@@ -40,12 +40,12 @@ class Standing(NamedTuple):
     hashed_accessor: str
     token: TokenEntry | None
     identity_policies: tuple[str, ...]
-    place: Place | None
+    place: NamespacePath | None
     clear_keys: tuple[Sequence[str], Sequence[str]]
-    asker: Asker | None
+    asker: AuditCaller | None
 
     def __repr__(self) -> str:
-        return "<Standing>"
+        return "<AuditContext>"
 
 
 class AuditTrail:
@@ -64,19 +64,19 @@ class AuditTrail:
         self._hasher: Hasher | None = None
         self._hashed_token: str | None = None
         self._hashed_accessor = ""
-        self._askers: dict[tuple[str, ...], Asker] = {}
+        self._askers: dict[tuple[str, ...], AuditCaller] = {}
         self._hashed_data: tuple[Any] | None = None
         self._noted: AuditEntry | None = None
         self._like: AuditEntry | None = None
         self._decided = False
         self._deciding: asyncio.Future[bool] | None = None
         self._noted_as_is = False
-        self._asker: Asker | None = None
+        self._asker: AuditCaller | None = None
         self.token: TokenEntry | None = None
         """The request's token entry, once it is authenticated."""
         self.identity_policies: tuple[str, ...] = ()
         """The policies from the token's entity, once they are loaded."""
-        self.place: Place | None = None
+        self.place: NamespacePath | None = None
         """The request's namespace and relative path, once they are resolved."""
         self.made: TokenEntry | None = None
         """The token that a login created. The response entry shows it."""
@@ -97,15 +97,15 @@ class AuditTrail:
         if self._broker.active and self._hasher is None:
             self._hasher = await txn.parsed(KEY_PATH, Hasher.load)
 
-    async def recognised(self, txn: Transaction, known: Known) -> None:
+    async def recognised(self, txn: Transaction, known: AuthenticatedToken) -> None:
         """Record the request's authenticated token."""
         self.token = known.entry
         if self._hasher is not None:
             self._hashed_token, self._hashed_accessor, self._askers = await txn.cached((known, "audit"), self._hashes)
 
-    def standing(self) -> Standing:
+    def standing(self) -> AuditContext:
         """Return the state that all requests with this token and path share."""
-        return Standing(
+        return AuditContext(
             self._broker,
             self._hasher,
             self._hashed_token,
@@ -117,7 +117,7 @@ class AuditTrail:
             None if self._hasher is None else self._caller(self._hasher),
         )
 
-    def resume(self, standing: Standing) -> None:
+    def resume(self, standing: AuditContext) -> None:
         """Restore the state that was cached with an equal request's decision."""
         self._noted_as_is = False
         (
@@ -132,7 +132,7 @@ class AuditTrail:
             self._asker,
         ) = standing
 
-    async def _hashes(self, txn: Transaction) -> tuple[str, str, dict[tuple[str, ...], Asker]]:
+    async def _hashes(self, txn: Transaction) -> tuple[str, str, dict[tuple[str, ...], AuditCaller]]:
         """Return the hashes of the token and its accessor, and an empty cache of callers by identity policies."""
         hasher = await txn.parsed(KEY_PATH, Hasher.load)
         assert self.token is not None
@@ -231,10 +231,10 @@ class AuditTrail:
                 type=kind,
                 time=rfc3339(self._now()),
                 error="" if error is None else error.reason,
-                **({} if response is None else members_of(hasher, response, self.clear_keys[1])),
+                **({} if response is None else response_fields(hasher, response, self.clear_keys[1])),
             )
         request = self._request
-        place = self.place or Place(ROOT, "/".join(part for part in (request.namespace, request.path) if part))
+        place = self.place or NamespacePath(ROOT, "/".join(part for part in (request.namespace, request.path) if part))
         if self._hashed_data is None:
             self._hashed_data = (self._hash_data(hasher),)
         return AuditEntry(
@@ -253,7 +253,7 @@ class AuditTrail:
             data=self._hashed_data[0],
             error="" if error is None else error.reason,
             network_rule=self.network_rule,
-            **({} if response is None else members_of(hasher, response, self.clear_keys[1])),
+            **({} if response is None else response_fields(hasher, response, self.clear_keys[1])),
         )
 
     def _hash_data(self, hasher: Hasher) -> Any:
@@ -262,7 +262,7 @@ class AuditTrail:
         scrub = _scrubbed if self.token is not None else _scrub_unauthenticated
         return scrub(hasher, self._request.data, self.clear_keys[0])
 
-    def _caller(self, hasher: Hasher, made: TokenEntry | None = None) -> Asker:
+    def _caller(self, hasher: Hasher, made: TokenEntry | None = None) -> AuditCaller:
         """Return the caller part of an entry. made: a new token to show instead of the request's."""
         if self._asker is not None and made is None:
             return self._asker
@@ -270,10 +270,10 @@ class AuditTrail:
             self._hashed_token = hasher.hash(self._request.token)
         token = made or self.token
         if token is None:
-            return asker(token=self._hashed_token, accessor=self._hashed_accessor)
+            return audit_caller(token=self._hashed_token, accessor=self._hashed_accessor)
         if made is None and (known := self._askers.get(self.identity_policies)) is not None:
             return known
-        caller = asker(
+        caller = audit_caller(
             token=self._hashed_token,
             accessor=self._hashed_accessor if made is None else hasher.hash(made.accessor),
             display_name=token.display_name,
@@ -297,7 +297,7 @@ async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str
     return msgspec.structs.replace(response, data=_Prehashed(hashed=hashed_data), derived=None)
 
 
-def members_of(hasher: Hasher, response: Response, clear: Sequence[str]) -> dict[str, Any]:
+def response_fields(hasher: Hasher, response: Response, clear: Sequence[str]) -> dict[str, Any]:
     """Return the entry fields that describe a response."""
     return {
         "response": hashed(hasher, response, clear),

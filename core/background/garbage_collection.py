@@ -11,7 +11,7 @@ from typing import Protocol
 
 import structlog
 
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.revocation_jobs import end_mount
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, Scope
@@ -193,7 +193,7 @@ async def remove_below(txn: Transaction, path: str, count: int) -> int:
     for index, name in enumerate(await txn.list(path, limit=count), 1):
         if removed >= count:
             break
-        await make_way(index)
+        await throttle(index)
         below = f"{path}/{name.removesuffix('/')}"
         if name.endswith("/"):
             removed += await remove_below(txn, below, count - removed)

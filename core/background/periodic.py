@@ -24,7 +24,7 @@ from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext
-from holdfast.core.policy.passwords import password_by
+from holdfast.core.policy.passwords import generate_password
 from holdfast.proto.errors import Fatal
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
@@ -150,7 +150,7 @@ class PeriodicWork:
             random_bytes=self._runtime.random_bytes,
             options=mount.options,
             compute=Memo(self._workers),
-            make_password=partial(password_by, txn, scope, self._runtime.random_bytes),
+            make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
         )
         async with asyncio.timeout(PERIODIC_CALL_S):
             more = bool(await engine.periodic(context, txn.view(mount.records(scope))))

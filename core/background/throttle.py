@@ -10,7 +10,7 @@ PIECE = 5
 REST_S = 0.002
 
 
-async def make_way(index: int) -> None:
+async def throttle(index: int) -> None:
     """Sleep after every few items. Await this for each item, counting from 1.
 
     Yielding would not be enough: a request spans several event loop iterations and would be delayed in each.

@@ -21,14 +21,14 @@ RUNNING_MAX = 2
 WAITING_MAX = 64
 """The queue length for unauthenticated requests. Further requests are rejected immediately."""
 
-OUTSIDE_MAX = 16
+EXTERNAL_CALLS_MAX = 16
 """The number of concurrent calls to external servers. They have their own threads and need no core."""
 
-KNOWN_WAITING_MAX = 4096
+AUTHENTICATED_WAITING_MAX = 4096
 """The queue length for authenticated requests. They have their own pool, so a login flood does not delay them."""
 
 
-STRANGERS_NICE = 10
+UNAUTHENTICATED_NICE = 10
 """The nice value of threads that serve unauthenticated requests. Under contention each gets a tenth of the CPU time of
 another thread, so a login flood barely slows reads and writes, especially on the leader.
 """

@@ -1,17 +1,17 @@
 """The identity store: entities, aliases and groups, shared by all auth methods. See "Identity" in `core/DESIGN.md`."""
 
 from holdfast.core.identity.context import identity_prefix
-from holdfast.core.identity.effective_identity import given_by, identified, policies_of
+from holdfast.core.identity.effective_identity import cached_policies_of, policies_of, with_identity
 from holdfast.core.identity.engine import IDENTITY_PATH, IdentityEngine
 from holdfast.core.identity.login import entity_of_login, refresh_groups
 
 __all__ = [
     "IDENTITY_PATH",
     "IdentityEngine",
+    "cached_policies_of",
     "entity_of_login",
-    "given_by",
-    "identified",
     "identity_prefix",
     "policies_of",
     "refresh_groups",
+    "with_identity",
 ]

@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.core.identity import fields, listing
 from holdfast.core.identity.context import directory, mounts
-from holdfast.core.identity.directory import Directory, made_up_name, new_id
+from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
@@ -18,7 +18,7 @@ _FIELDS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
     "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
     "canonical_id": Text("ID of the entity that owns the alias. If omitted, a new entity is created."),
-    "custom_metadata": fields.Notes("Custom metadata of the alias, as string key-value pairs."),
+    "custom_metadata": fields.IdentityMetadata("Custom metadata of the alias, as string key-value pairs."),
 }
 
 
@@ -58,7 +58,9 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await directory(view).entity_of_alias_id(ctx.fields["id"])
     if entity is None:
         raise NotFound("no such alias: see identity/entity-alias/id")
-    return Response(data=fields.alias_shown(_alias_by_id(entity, ctx.fields["id"]), entity.id, await mounts(view)))
+    return Response(
+        data=fields.alias_to_response(_alias_by_id(entity, ctx.fields["id"]), entity.id, await mounts(view))
+    )
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
@@ -108,7 +110,7 @@ async def _put(
             raise InvalidArgument("no entity has the ID in canonical_id", field="canonical_id")
     elif target is None:
         id_ = new_id(ctx.random_bytes)
-        name = made_up_name("entity", id_)
+        name = default_name("entity", id_)
         created = Entity(id=id_, name=name, created=ctx.now, updated=ctx.now, aliases=(alias,))
         await entities.put_entity(created)
         return created

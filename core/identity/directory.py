@@ -277,7 +277,7 @@ def new_id(random_bytes: Callable[[int], bytes]) -> str:
     return str(UUID(bytes=random_bytes(16), version=4))
 
 
-def made_up_name(kind: str, id_: str) -> str:
+def default_name(kind: str, id_: str) -> str:
     """Return the default name of an entity or a group, in Vault's format."""
     return f"{kind}_{id_[:8]}{id_[24:28]}"
 

@@ -15,19 +15,19 @@ from holdfast.core.identity.provisional import provisional_prefix
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.policy.templates import AliasFacts, EntityPolicies, GroupFacts, Subject
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 
-async def identified(txn: Transaction, token: Known) -> Known:
+async def with_identity(txn: Transaction, token: AuthenticatedToken) -> AuthenticatedToken:
     """Return the token with its entity's policies attached. Raises PermissionDenied like `policies_of`."""
     if not token.entry.entity_id:
         return token
-    return dataclasses.replace(token, identity=await given_by(txn, token.scope, token.entry.entity_id))
+    return dataclasses.replace(token, identity=await cached_policies_of(txn, token.scope, token.entry.entity_id))
 
 
-async def given_by(txn: Transaction, scope: Scope, entity_id: str) -> EntityPolicies:
+async def cached_policies_of(txn: Transaction, scope: Scope, entity_id: str) -> EntityPolicies:
     """Like `policies_of`, but cached for all tokens and logins of the entity."""
     prefix = identity_prefix(scope)
 

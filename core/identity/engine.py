@@ -75,7 +75,9 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
             entity = await store.entity_of_alias_id(value)
         case _:
             entity = await store.entity_of_alias(accessor, value)
-    return Response() if entity is None else Response(data=await entities.shown(entity, store, await mounts(view)))
+    return (
+        Response() if entity is None else Response(data=await entities.to_response(entity, store, await mounts(view)))
+    )
 
 
 async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
@@ -90,7 +92,7 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
             group = await store.group_of_alias_id(value)
         case _:
             group = await store.group_of_alias(accessor, value)
-    return Response() if group is None else await groups.shown(group, store, await mounts(view))
+    return Response() if group is None else await groups.to_response(group, store, await mounts(view))
 
 
 def _criterion(ctx: HandlerContext) -> tuple[str, str, str]:

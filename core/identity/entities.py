@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.core.identity import fields, listing
 from holdfast.core.identity.context import directory, mounts
-from holdfast.core.identity.directory import Directory, made_up_name, new_id
+from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
 from holdfast.core.identity.records import MERGED_MAX, Entity
@@ -32,8 +32,8 @@ BATCH_MAX = 100
 """The maximum number of entities in one batch delete."""
 
 _FIELDS: Mapping[str, Field] = {
-    "metadata": fields.Notes("String key-value pairs, which policy templates can use."),
-    "policies": fields.GivenPolicies("Policies that apply to all of the entity's tokens.", default=None),
+    "metadata": fields.IdentityMetadata("String key-value pairs, which policy templates can use."),
+    "policies": fields.IdentityPolicies("Policies that apply to all of the entity's tokens.", default=None),
     "disabled": Boolean("Disable the entity: its tokens and logins are rejected."),
 }
 _NAME: Mapping[str, Field] = {"name": fields.Name("Name of the entity. Generated if omitted.")}
@@ -95,10 +95,10 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await _find(ctx, entities)
     if entity is None:
         raise NotFound("no such entity: see identity/entity/id")
-    return Response(data=await shown(entity, entities, await mounts(view)))
+    return Response(data=await to_response(entity, entities, await mounts(view)))
 
 
-async def shown(entity: Entity, entities: Directory, table: MountTable) -> dict[str, Any]:
+async def to_response(entity: Entity, entities: Directory, table: MountTable) -> dict[str, Any]:
     """Return an entity in Vault's response format."""
     direct, inherited = await groups_of(entities, entity.groups)
     return {
@@ -107,7 +107,7 @@ async def shown(entity: Entity, entities: Directory, table: MountTable) -> dict[
         "metadata": entity.metadata or None,
         "policies": list(entity.policies),
         "disabled": entity.disabled,
-        "aliases": [fields.alias_shown(alias, entity.id, table) for alias in entity.aliases],
+        "aliases": [fields.alias_to_response(alias, entity.id, table) for alias in entity.aliases],
         "direct_group_ids": [group.id for group in direct],
         "inherited_group_ids": [group.id for group in inherited],
         "group_ids": [group.id for group in (*direct, *inherited)],
@@ -130,7 +130,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     entity = before
     if entity is None:
         id_ = new_id(ctx.random_bytes)
-        name = fields.checked_name(requested_name) if requested_name else made_up_name("entity", id_)
+        name = fields.checked_name(requested_name) if requested_name else default_name("entity", id_)
         entity = Entity(id=id_, name=name, created=ctx.now, updated=ctx.now)
     changes: dict[str, Any] = {"updated": ctx.now}
     if before is not None and requested_name:

@@ -53,7 +53,7 @@ class Names(Texts):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Notes(Metadata):
+class IdentityMetadata(Metadata):
     """The metadata of an entity, a group or an alias."""
 
     bytes_max: int = 64 * (128 + 512)
@@ -62,7 +62,7 @@ class Notes(Metadata):
 
 
 @dataclass(frozen=True, kw_only=True)
-class GivenPolicies(Policies):
+class IdentityPolicies(Policies):
     """Policy names for an entity or a group. The root policy is not allowed."""
 
     def read(self, value: Any, name: str) -> Any:
@@ -92,11 +92,11 @@ ALIAS_NAME = Text("Name of the user or group in the auth method, such as a usern
 
 def alias_data(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
     """Return an alias's `key_info` for a list response."""
-    full = alias_shown(alias, canonical_id, table)
+    full = alias_to_response(alias, canonical_id, table)
     return {name: full[name] for name in ("name", "canonical_id", "mount_accessor", "mount_path", "mount_type")}
 
 
-def alias_shown(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
+def alias_to_response(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
     """Return an alias in Vault's response format."""
     path, mount = mounted(table, alias.mount_accessor) or ("", None)
     return {

@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.core.identity import fields, listing
 from holdfast.core.identity.context import directory, drop_later, mounts
-from holdfast.core.identity.directory import Directory, made_up_name, new_id
+from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
 from holdfast.core.mounts.table import MountTable
@@ -19,8 +19,8 @@ from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
 _FIELDS: Mapping[str, Field] = {
     "type": Text('"internal", or "external" for a group whose membership comes from logins.', choices=tuple(GroupType)),
-    "metadata": fields.Notes("String key-value pairs, which policy templates can use."),
-    "policies": fields.GivenPolicies("Policies that apply to all members of the group.", default=None),
+    "metadata": fields.IdentityMetadata("String key-value pairs, which policy templates can use."),
+    "policies": fields.IdentityPolicies("Policies that apply to all members of the group.", default=None),
     "member_entity_ids": fields.Ids("IDs of the member entities.", default=None, count_max=MEMBERS_MAX),
     "member_group_ids": fields.Ids("IDs of the member groups.", default=None, count_max=MEMBER_GROUPS_MAX),
 }
@@ -92,10 +92,10 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     group = await _find(ctx, groups)
     if group is None:
         raise NotFound("no such group: see identity/group/id")
-    return await shown(group, groups, await mounts(view))
+    return await to_response(group, groups, await mounts(view))
 
 
-async def shown(group: Group, groups: Directory, table: MountTable) -> Response:
+async def to_response(group: Group, groups: Directory, table: MountTable) -> Response:
     """Return a group in Vault's response format."""
     return Response(
         data={
@@ -107,7 +107,7 @@ async def shown(group: Group, groups: Directory, table: MountTable) -> Response:
             "member_entity_ids": await groups.all_members(group.id),
             "member_group_ids": list(group.members) or None,
             "parent_group_ids": list(group.parents) or None,
-            "alias": {} if group.alias is None else fields.alias_shown(group.alias, group.id, table),
+            "alias": {} if group.alias is None else fields.alias_to_response(group.alias, group.id, table),
             "creation_time": rfc3339(group.created),
             "last_update_time": rfc3339(group.updated),
         },
@@ -125,7 +125,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     group = before
     if group is None:
         id_ = new_id(ctx.random_bytes)
-        name = fields.checked_name(requested_name) if requested_name else made_up_name("group", id_)
+        name = fields.checked_name(requested_name) if requested_name else default_name("group", id_)
         group = Group(id=id_, name=name, type=type_, created=ctx.now, updated=ctx.now)
     changes: dict[str, Any] = {"updated": ctx.now}
     if before is not None and requested_name:
@@ -220,7 +220,7 @@ async def _read_alias(ctx: HandlerContext, view: StorageView) -> Response:
     group = await directory(view).group_of_alias_id(ctx.fields["id"])
     if group is None or group.alias is None:
         raise NotFound("no such group alias: see identity/group-alias/id")
-    return Response(data=fields.alias_shown(group.alias, group.id, await mounts(view)))
+    return Response(data=fields.alias_to_response(group.alias, group.id, await mounts(view)))
 
 
 async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:

@@ -8,7 +8,7 @@ from datetime import datetime
 import msgspec
 import structlog
 
-from holdfast.core.identity.directory import Directory, made_up_name, new_id
+from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import Alias, Entity, GroupType
 from holdfast.core.plugin import StorageView
@@ -59,7 +59,7 @@ async def entity_of_login(
             updated=now,
             metadata=dict(metadata),
         )
-        entity = Entity(id=id_, name=made_up_name("entity", id_), created=now, updated=now, aliases=(alias,))
+        entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:
         entity = _with_updated_alias(existing, mount_accessor, name, dict(metadata), now)
     if groups is not None:

@@ -10,13 +10,13 @@ from collections.abc import Callable
 from datetime import datetime
 
 from holdfast.core.background.garbage_collection import remove_below
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import expiration
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.tokens import store
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
-from holdfast.core.tokens.store import Known, tokens_prefix
+from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
 from holdfast.core.wrapping import wrapping_prefix
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
@@ -78,7 +78,7 @@ class EndedTokens:
         if not names and self._token.pop(scope.uuid, ""):
             names = await view.list("ended", limit=TOKENS)
         for index, token_hash in enumerate(names, 1):
-            await make_way(index)
+            await throttle(index)
             self._remember(self._token, scope.uuid, token_hash)
             if not await self._clear(txn, scope, token_hash, now) or txn.written_bytes >= ROOM_BYTES:
                 break
@@ -94,10 +94,10 @@ class EndedTokens:
         view = txn.view(tokens_prefix(scope))
         children = await view.list(f"child/{token_hash}", limit=CHILDREN)
         for index, child in enumerate(children, 1):
-            await make_way(index)
+            await throttle(index)
             entry = await store.entry_at(view, child)
             if entry is not None:
-                await store.revoke(view, Known(child, entry, scope))
+                await store.revoke(view, AuthenticatedToken(child, entry, scope))
             view.delete(f"child/{token_hash}/{child}")
         records = await remove_below(txn, cubbyhole_of(scope, token_hash), RECORDS)
         after = await expiration.mark_page(txn, f"token/{token_hash}", now, after=self._after.get(token_hash, ""))

@@ -13,10 +13,10 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from holdfast.core.leases import expiration, revocation_jobs, store
-from holdfast.core.leases.engine_calls import Calling, EngineFailed, private_bytes
+from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
-from holdfast.core.leases.holders import Holders, looked_at_next
-from holdfast.core.leases.revocation import taken_back
+from holdfast.core.leases.holders import Holders, schedule_check
+from holdfast.core.leases.revocation import finish_revocation
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.token_prefix_revocation import revoke_tokens
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -148,7 +148,7 @@ class LeasesEngine:
             raise FailedPrecondition("the lease has reached its maximum TTL: request a new secret")
         increment_s = ctx.data["increment"] or 0
         try:
-            terms = await Calling(self._engines, ctx.random_bytes, self._check_side_effects).renew(
+            terms = await LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects).renew(
                 txn, entry, ctx.now, increment_s
             )
         except EngineFailed as failure:
@@ -159,7 +159,7 @@ class LeasesEngine:
         if terms is not None:
             after, wanted_s = _apply_terms(entry, terms), terms.ttl_s or wanted_s
         ttl_s = max(1, min(wanted_s, after.longest_s(ctx.now)))
-        renewed = looked_at_next(msgspec.structs.replace(after, renewed=ctx.now, ttl_s=ttl_s), ends)
+        renewed = schedule_check(msgspec.structs.replace(after, renewed=ctx.now, ttl_s=ttl_s), ends)
         store.change(view, entry, renewed)
         warnings = (f"the increment was capped at the maximum of {ttl_s} s",) if increment_s > ttl_s else ()
         return Response(
@@ -210,7 +210,7 @@ class LeasesEngine:
         )
 
     async def _revoke_now(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> None:
-        caller, view = Calling(self._engines, ctx.random_bytes, self._check_side_effects), txn.view(LEASES_PREFIX)
+        caller, view = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects), txn.view(LEASES_PREFIX)
         for lease_id in ids:
             entry = await store.load(view, lease_id)
             if entry is None:
@@ -222,7 +222,7 @@ class LeasesEngine:
                     f"the engine failed to revoke the secret ({failure}): check its external system and retry,"
                     " or revoke without sync so that it is retried automatically"
                 ) from None
-            taken_back(view, entry, ctx.now)
+            finish_revocation(view, entry, ctx.now)
 
 
 def _tokens_revoked(found: int | None) -> Response:

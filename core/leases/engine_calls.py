@@ -20,7 +20,7 @@ class EngineFailed(Exception):
     """An engine's lease hook failed. The message is only the error's class or reason code."""
 
 
-class Calling:
+class LeaseHooks:
     """See the module. engines: by type. random_bytes: cryptographically secure.
 
     check_side_effects: raises Unavailable while this cluster must not change external systems. That error is passed on,

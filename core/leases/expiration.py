@@ -10,10 +10,10 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
-from holdfast.core.leases.holders import Holders, looked_at_next
+from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
@@ -26,7 +26,7 @@ A smaller page would not help, because reads wait for a write whatever its size.
 _ROOM_BYTES = MAX_BATCH_BYTES // 2
 
 
-async def look(txn: Transaction, ids: Sequence[str], now: datetime) -> None:
+async def check_due(txn: Transaction, ids: Sequence[str], now: datetime) -> None:
     """Check due leases: mark those that have ended and reschedule the others.
 
     Leases beyond the capacity of one transaction are left unchanged. The first PAGE leases always fit.
@@ -35,17 +35,17 @@ async def look(txn: Transaction, ids: Sequence[str], now: datetime) -> None:
     for count, lease_id in enumerate(ids, 1):
         if count > PAGE and txn.written_bytes >= _ROOM_BYTES:
             return
-        await make_way(count)
+        await throttle(count)
         entry = await store.load(view, lease_id)
         if entry is None or entry.state is not LeaseState.HELD:
             continue
         if entry.expires <= now:  # skip reading the token, which may be in heavy use
-            store.to_revoke(view, entry, now)
+            store.mark_for_revocation(view, entry, now)
             continue
         ended, ends = await holders.ends(entry)
-        after = looked_at_next(entry, ends)
+        after = schedule_check(entry, ends)
         if ended:
-            store.to_revoke(view, entry, now)
+            store.mark_for_revocation(view, entry, now)
         elif after.due != entry.due:
             store.change(view, entry, after)
 
@@ -67,13 +67,13 @@ async def mark(
     """
     view = txn.view(LEASES_PREFIX)
     for count, lease_id in enumerate(ids, 1):
-        await make_way(count)
+        await throttle(count)
         entry = await store.load(view, lease_id)
         if entry is None or (before is not None and entry.generation >= before):
             continue
         stuck = again and entry.state is LeaseState.IRREVOCABLE
         if entry.state is LeaseState.HELD or stuck or (force and not entry.force):
-            store.to_revoke(view, entry, now, force=force)
+            store.mark_for_revocation(view, entry, now, force=force)
 
 
 async def mark_page(txn: Transaction, index: str, now: datetime, *, after: str) -> str:

@@ -19,8 +19,8 @@ from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
 from holdfast.core.leases.ended_tokens import EndedTokens
-from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoking
-from holdfast.core.leases.revocation_queue import Waiting
+from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoker
+from holdfast.core.leases.revocation_queue import RevocationQueue
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin import Engine
@@ -100,7 +100,7 @@ class ExpirationManager:
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
-        self._revoker = Revoking(
+        self._revoker = Revoker(
             consensus,
             barrier=barrier,
             engines=engines,
@@ -114,8 +114,8 @@ class ExpirationManager:
         self._term = -1
         self._since = self._last_step_s = runtime.monotonic()
         self._ended_tokens = EndedTokens()
-        self._job: revocation_jobs.Doing | None = None
-        self._queue = Waiting(rate_per_s, runtime.monotonic())
+        self._job: revocation_jobs.RunningJob | None = None
+        self._queue = RevocationQueue(rate_per_s, runtime.monotonic())
         self._running: set[asyncio.Task[None]] = set()
         self._after, self._overdue_s = "", 0.0
         self._due = deque[tuple[str, datetime]]()
@@ -215,7 +215,7 @@ class ExpirationManager:
             self._any, self._marked = True, self._marked + len(due)
             ended = due[0][1] + timedelta(seconds=SLOT_S)
             self._overdue_s = max(self._overdue_s, (self._runtime.now() - ended).total_seconds())
-        await expiration.look(txn, [lease_id for lease_id, _ in due], self._runtime.now())
+        await expiration.check_due(txn, [lease_id for lease_id, _ in due], self._runtime.now())
         return not await self._commit(txn) or len(due) >= expiration.PAGE
 
     async def _clear_ended_tokens(self) -> bool:
@@ -231,7 +231,7 @@ class ExpirationManager:
             due = await revocation_jobs.first(self._transaction().view(LEASES_PREFIX))
             if due is None:
                 return False
-            self._job = revocation_jobs.Doing(*due)
+            self._job = revocation_jobs.RunningJob(*due)
         job = self._job
         self._job = None  # restart the job unless this step commits
         txn = self._transaction()
@@ -273,7 +273,7 @@ class ExpirationManager:
         mounts = await view.list("revoke", after=self._after, limit=_MOUNTS)
         for mount in (name.removesuffix("/") for name in mounts):
             room = self._queue.room(mount)
-            due = await store.to_take_back(view, mount, now, limit=max(1, room))
+            due = await store.pending_revocations(view, mount, now, limit=max(1, room))
             if not due:
                 continue
             self._any = True

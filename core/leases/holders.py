@@ -9,7 +9,7 @@ import msgspec
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.scope import scope_of_local
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
-from holdfast.core.tokens.lineage import standing
+from holdfast.core.tokens.lineage import load_valid_token
 from holdfast.storage.transaction import Transaction
 
 
@@ -32,7 +32,7 @@ class Holders:
             return True, None
         if not entry.token:
             return False, entry.token_ends
-        token = await standing(self._txn.view(entry.tokens), entry.token, self._now, mounted)
+        token = await load_valid_token(self._txn.view(entry.tokens), entry.token, self._now, mounted)
         return (True, None) if token is None else (False, earlier(token.ends, entry.token_ends))
 
     async def _auth_methods(self, tokens: str) -> frozenset[str]:
@@ -43,7 +43,7 @@ class Holders:
         return self._mounted[tokens]
 
 
-def looked_at_next(entry: LeaseEntry, token_ends: datetime | None) -> LeaseEntry:
+def schedule_check(entry: LeaseEntry, token_ends: datetime | None) -> LeaseEntry:
     """Return the lease, scheduled for the earlier of its own expiration and its token's."""
     due = earlier(entry.expires, token_ends)
     assert due is not None

@@ -16,9 +16,9 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import expiration, store
-from holdfast.core.leases.engine_calls import Calling, EngineFailed
+from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import TRIES_MAX, overdue, retry_at
@@ -60,7 +60,7 @@ class _Outcome(NamedTuple):
 _REVOKED = _Outcome("revoked")
 
 
-class Revoking:
+class Revoker:
     """Revokes leases and records failures. barrier: returns the open barrier; raises Sealed. engines: by type."""
 
     def __init__(
@@ -75,7 +75,7 @@ class Revoking:
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
-        self._hooks = Calling(engines, runtime.random_bytes, check_side_effects)
+        self._hooks = LeaseHooks(engines, runtime.random_bytes, check_side_effects)
         self._runtime = runtime
         self._outcomes = outcomes
 
@@ -102,12 +102,12 @@ class Revoking:
             outcomes = dict.fromkeys((entry.id for entry in entries), failure)
         report = list[_Outcome]()
         for position, entry in enumerate(entries, 1):
-            await make_way(position)
+            await throttle(position)
             if entry.id not in outcomes:
                 continue
             failed = outcomes[entry.id]
             if failed is None:
-                taken_back(view, entry, now)
+                finish_revocation(view, entry, now)
                 report.append(_REVOKED)
             else:
                 report.append(self._note_failure(view, entry, str(failed), now))
@@ -125,7 +125,7 @@ class Revoking:
             for position, lease_id in enumerate(ids, 1):
                 if txn.written_bytes >= ROOM_BYTES:
                     break
-                await make_way(position)
+                await throttle(position)
                 entry = await _load_if_due(view, lease_id, now)
                 if entry is None:
                     continue
@@ -135,7 +135,7 @@ class Revoking:
                 before = txn.savepoint()
                 try:
                     await self._hooks.revoke(txn, entry, now)
-                    taken_back(view, entry, now)
+                    finish_revocation(view, entry, now)
                 except (Sealed, Fatal):
                     raise
                 except Exception:  # noqa: BLE001  (of the engine, or no room for it: what it is shows when tried alone)
@@ -163,7 +163,7 @@ class Revoking:
                 return
             try:
                 await self._hooks.revoke(txn, entry, now)
-                taken_back(view, entry, now)
+                finish_revocation(view, entry, now)
                 committed = await self._commit(txn)
             except EngineFailed as failure:
                 await self._commit_failure(lease_id, str(failure))
@@ -227,7 +227,7 @@ class Revoking:
         return Transaction(self._consensus, self._barrier())
 
 
-def taken_back(view: StorageView, entry: LeaseEntry, now: datetime) -> None:
+def finish_revocation(view: StorageView, entry: LeaseEntry, now: datetime) -> None:
     """Delete a revoked lease. If its side effect may still take effect, schedule a second revocation for after that."""
     if entry.acting_until is None or now >= entry.acting_until:
         store.remove(view, entry)

@@ -107,7 +107,7 @@ class Walk:
         return []
 
 
-class Doing:
+class RunningJob:
     """A job in progress on this leader. After a conflict it restarts and skips the leases that are already marked."""
 
     def __init__(self, name: str, job: Job) -> None:
@@ -126,7 +126,7 @@ class Doing:
         if self._job.mount:
             ids = [name.decode() for path in paths if (name := await view.get(path)) is not None]
         if self._job.tidy:
-            await expiration.look(txn, ids, now)
+            await expiration.check_due(txn, ids, now)
         else:
             again = not self._job.mount
             await expiration.mark(txn, ids, now, before=self._job.before, again=again, force=self._job.force)

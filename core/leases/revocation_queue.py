@@ -49,7 +49,7 @@ class _Mount:
         return bool(self.queued) and self.running < min(free, PAGES_MAX_MOUNT if self.together else CALLS_MAX_MOUNT)
 
 
-class Waiting:
+class RevocationQueue:
     """Schedules revocations fairly across mounts.
 
     rate_per_s: the limit on leases started per second. See BURST_MAX for bursts and `adapt` for the rate under load.

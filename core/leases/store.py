@@ -21,7 +21,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.entries import LeaseEntry, LeaseState, decode, encode
 from holdfast.core.leases.times import SLOT_S, overdue, slot, slot_start
 from holdfast.core.plugin import StorageView
@@ -68,7 +68,7 @@ def remove(view: StorageView, entry: LeaseEntry) -> None:
         view.delete(f"{index}/{entry.ref}")
 
 
-def to_revoke(view: StorageView, entry: LeaseEntry, now: datetime, *, force: bool = False) -> None:
+def mark_for_revocation(view: StorageView, entry: LeaseEntry, now: datetime, *, force: bool = False) -> None:
     """Mark a lease that was loaded in this transaction for immediate revocation, and reset its attempt count."""
     after = msgspec.structs.replace(
         entry, state=LeaseState.REVOKING, due=now, tries=0, problem="", force=entry.force or force
@@ -81,7 +81,9 @@ async def due(view: StorageView, now: datetime, *, limit: int) -> list[tuple[str
     return await _scan_slots(view, "due", now - timedelta(seconds=SLOT_S), limit)
 
 
-async def to_take_back(view: StorageView, mount: str, now: datetime, *, limit: int) -> list[tuple[str, datetime]]:
+async def pending_revocations(
+    view: StorageView, mount: str, now: datetime, *, limit: int
+) -> list[tuple[str, datetime]]:
     """Return the IDs and slot times of up to `limit` of a mount's leases whose revocation is due, oldest first."""
     return await _scan_slots(view, f"revoke/{mount}", None, limit, only=lambda when: overdue(when, now))
 
@@ -113,7 +115,7 @@ async def _scan_slots(
         while len(found) < limit:
             page = await view.list(f"{tree}/{path}", after=after, limit=min(_PAGE, limit - len(found)))
             for position, ref in enumerate(page, 1):
-                await make_way(position)
+                await throttle(position)
                 name = await view.get(f"{tree}/{path}/{ref}")
                 if name is not None:
                     found.append((name.decode(), when))

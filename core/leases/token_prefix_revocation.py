@@ -10,13 +10,13 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.tokens import store
-from holdfast.core.tokens.store import Known, tokens_prefix
+from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
 from holdfast.core.tokens.tidy import PAGE, page
 from holdfast.storage.decoding import decode_record
 from holdfast.storage.transaction import Transaction
@@ -91,12 +91,12 @@ async def _page(txn: Transaction, scope: Scope, job: TokensBelow) -> tuple[Token
     hashes, after = await page(view, job.after)
     revoked = 0
     for position, name in enumerate(hashes, 1):
-        await make_way(position)
+        await throttle(position)
         entry = await store.entry_at(view, name)
         if entry is None or not entry.ttl_s or entry.created > job.until:
             continue
         if f"{entry.path}/".startswith(f"{job.prefix}/"):
-            await store.revoke(view, Known(name, entry))
+            await store.revoke(view, AuthenticatedToken(name, entry))
             revoked += 1
     return msgspec.structs.replace(job, after=after), revoked
 

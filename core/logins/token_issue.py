@@ -6,9 +6,9 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
-from holdfast.core.identity import entity_of_login, given_by, identity_prefix, provisional
+from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
 from holdfast.core.identity.login import GROUP_ALIASES_MAX
-from holdfast.core.identity.mfa.logins import LoginAt
+from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
@@ -22,10 +22,10 @@ from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 
-async def holder_of(
+async def resolve_entity(
     login: Login,
     txn: Transaction,
-    at: LoginAt,
+    at: LoginOrigin,
     *,
     remote_address: str,
     now: datetime,
@@ -63,13 +63,13 @@ async def holder_of(
         groups=login.groups,
         other_names=login.other_aliases,
     )
-    return entity_id, await given_by(txn, at.scope, entity_id)
+    return entity_id, await cached_policies_of(txn, at.scope, entity_id)
 
 
 async def issue(
     login: Login,
     txn: Transaction,
-    at: LoginAt,
+    at: LoginOrigin,
     *,
     entity_id: str,
     identity_policies: tuple[str, ...],

@@ -153,7 +153,7 @@ class MountsEngine:
             local=bool(ctx.data["local"]),
         )
         mount = msgspec.structs.replace(
-            mount, config=mount_tuning.tuned(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s)
+            mount, config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s)
         )
         if any(mount.accessor == other.accessor for other in table.mounts.values()):
             raise Conflict("the generated mount accessor is already in use: retry the request")
@@ -171,7 +171,9 @@ class MountsEngine:
                 "config is accepted only when enabling a mount: send tuning settings as top-level parameters",
                 field="config",
             )
-        changes: dict[str, Any] = {"config": mount_tuning.tuned(mount.config, ctx.data, mount.kind, ctx.longest_ttl_s)}
+        changes: dict[str, Any] = {
+            "config": mount_tuning.apply_tuning(mount.config, ctx.data, mount.kind, ctx.longest_ttl_s)
+        }
         if ctx.data["description"] is not None:
             changes["description"] = ctx.data["description"]
         if ctx.data["options"] is not None:
@@ -210,7 +212,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     path, settings = _parse_target(ctx)
     mount = _TOKEN if path == TOKEN_PATH else _get_mount(await _load_table(view), path)
     if settings:
-        config = mount_tuning.in_force(mount.config, ctx.longest_ttl_s)
+        config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s)
         return Response(data={"description": mount.description, "options": mount.options or None, **config})
     return Response(data=_to_response(mount))
 
@@ -340,7 +342,7 @@ def _to_response(mount: Mount) -> dict[str, Any]:
         "accessor": mount.accessor if mount.uuid else "",
         "description": mount.description,
         "options": mount.options or None,
-        "config": mount_tuning.shown(mount.config),
+        "config": mount_tuning.to_response(mount.config),
         "created_time": mount.created,
         "local": mount.local,
     }

@@ -14,7 +14,7 @@ from typing import Any
 import holdfast
 from holdfast.core.identity import identity_prefix, policies_of
 from holdfast.core.mounts.openapi import Mounted, document
-from holdfast.core.mounts.path_help import described, engine_help, mount_text, path_text
+from holdfast.core.mounts.path_help import describe_path, engine_help, mount_text, path_text
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.mounts.router import MountedEngine, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -96,7 +96,7 @@ class Introspection:
                 "mount": mount.path,
                 "type": mount.engine.type,
                 "engine_help": engine_help(mount.engine),
-                "paths": [described(spec) for spec in described_items],
+                "paths": [describe_path(spec) for spec in described_items],
             }
         )
 

@@ -18,7 +18,7 @@ def engine_help(engine: Engine) -> str:
     return str(getattr(engine, "help", ""))
 
 
-def described(spec: PathSpec) -> dict[str, Any]:
+def describe_path(spec: PathSpec) -> dict[str, Any]:
     """Return the description of a path as structured data."""
     return {
         "pattern": spec.pattern,

@@ -169,7 +169,7 @@ class Router:
                 " KV version 1 mount, run `holdfast kv enable-versioning`"
             )
         operation = _operation(found.spec, request)
-        data, ignored = members_of(request, operation.fields, free_form=operation.free_form)
+        data, ignored = parse_parameters(request, operation.fields, free_form=operation.free_form)
         return Route(
             spec=operation,
             path_spec=found.spec,
@@ -258,7 +258,7 @@ class Router:
         return found
 
 
-def members_of(
+def parse_parameters(
     request: Request, declared: Mapping[str, Field], *, free_form: bool = False
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return a request's parsed parameters and the names of the ignored ones. Raises InvalidArgument."""

@@ -73,7 +73,7 @@ _LISTS = [name for name, field in CONFIG.items() if isinstance(field, Texts)]
 _STORED = {"default_lease_ttl": "default_lease_ttl_s", "max_lease_ttl": "max_lease_ttl_s"}
 
 
-def tuned(config: MountConfig, data: Mapping[str, Any], kind: Kind, system_s: int) -> MountConfig:
+def apply_tuning(config: MountConfig, data: Mapping[str, Any], kind: Kind, system_s: int) -> MountConfig:
     """Return the settings with the given parameters applied. Raises InvalidArgument.
 
     system_s: the system's maximum TTL.
@@ -93,7 +93,7 @@ def tuned(config: MountConfig, data: Mapping[str, Any], kind: Kind, system_s: in
     return changed
 
 
-def shown(config: MountConfig) -> dict[str, Any]:
+def to_response(config: MountConfig) -> dict[str, Any]:
     """Return the settings as `sys/mounts` reports them. A TTL of 0 means the system default."""
     settings: dict[str, Any] = {
         "default_lease_ttl": config.default_lease_ttl_s,
@@ -107,9 +107,9 @@ def shown(config: MountConfig) -> dict[str, Any]:
     return settings | ({"token_type": config.token_type} if config.token_type else {})
 
 
-def in_force(config: MountConfig, system_s: int) -> dict[str, Any]:
+def effective_settings(config: MountConfig, system_s: int) -> dict[str, Any]:
     """Return the settings as `tune` reports them, with the effective TTLs."""
-    return shown(config) | {
+    return to_response(config) | {
         "default_lease_ttl": config.default_lease_ttl_s or min(system_s, config.max_lease_ttl_s or system_s),
         "max_lease_ttl": config.max_lease_ttl_s or system_s,
     }

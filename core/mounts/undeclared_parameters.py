@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.core.plugin.fields import Field, Object, stands_in
+from holdfast.core.plugin.fields import Field, Object, repeats_path
 from holdfast.proto.errors import InvalidArgument
 
 _UNSAFE_TO_IGNORE = frozenset(
@@ -40,7 +40,7 @@ def declared_only(
     for name, value in data.items():
         field = declared.get(name)
         if field is None:
-            if value and not stands_in(path, value):
+            if value and not repeats_path(path, value):
                 if name in _UNSAFE_TO_IGNORE:
                     raise InvalidArgument(
                         f"Holdfast does not support {name} on this path, and ignoring it would change the"

@@ -1,5 +1,5 @@
 """Namespaces: isolated tenants with their own mounts, policies and tokens. See `core/DESIGN.md`."""
 
-from holdfast.core.namespaces.table import Namespaces, Place, canonical
+from holdfast.core.namespaces.table import NamespacePath, Namespaces, canonical
 
-__all__ = ["Namespaces", "Place", "canonical"]
+__all__ = ["NamespacePath", "Namespaces", "canonical"]

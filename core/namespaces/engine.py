@@ -18,8 +18,8 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces import api_lock
-from holdfast.core.namespaces.defaults import begin
-from holdfast.core.namespaces.records import About, about_path
+from holdfast.core.namespaces.defaults import initialize_namespace
+from holdfast.core.namespaces.records import NamespaceMetadata, metadata_path
 from holdfast.core.namespaces.table import (
     DEPTH_MAX,
     NAME_BYTES_MAX,
@@ -156,11 +156,13 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
         id=_new_id({namespace.id for namespace in table.by_path.values()}, ctx.random_bytes),
         uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
     )
-    about = About(created=rfc3339(ctx.now), custom_metadata=_merge_metadata({}, ctx.data["custom_metadata"] or {}))
+    about = NamespaceMetadata(
+        created=rfc3339(ctx.now), custom_metadata=_merge_metadata({}, ctx.data["custom_metadata"] or {})
+    )
     table = Namespaces({**table.by_path, path: created}, table.dropping)
     txn.put(TABLE_PATH, table.encode())
-    txn.put(about_path(path, parent), about.encode())
-    begin(txn, Scope(created.id, created.uuid, path), {}, ctx.random_bytes)
+    txn.put(metadata_path(path, parent), about.encode())
+    initialize_namespace(txn, Scope(created.id, created.uuid, path), {}, ctx.random_bytes)
     return Response(data=await _to_response(txn, table, path))
 
 
@@ -193,8 +195,8 @@ async def _patch(ctx: HandlerContext, tree: StorageView) -> Response:
     txn = _transaction(tree)
     table = await stored_namespaces(txn)
     path = _existing(ctx, table)
-    record_path = about_path(path, _parent(table, path))
-    about = About.decode(await txn.get(record_path))
+    record_path = metadata_path(path, _parent(table, path))
+    about = NamespaceMetadata.decode(await txn.get(record_path))
     changed = _merge_metadata(about.custom_metadata, ctx.data["custom_metadata"] or {})
     txn.put(record_path, msgspec.structs.replace(about, custom_metadata=changed).encode())
     return Response(data=await _to_response(txn, table, path))
@@ -211,7 +213,7 @@ async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
         raise FailedPrecondition("the namespace has child namespaces: delete them first")
     remaining = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
     txn.put(TABLE_PATH, Namespaces(remaining, (*table.dropping, *scope.everything)).encode())
-    txn.delete(about_path(scope.path, _parent(table, scope.path)))
+    txn.delete(metadata_path(scope.path, _parent(table, scope.path)))
     return Response()
 
 
@@ -225,7 +227,7 @@ def _existing(ctx: HandlerContext, table: Namespaces) -> str:
 
 async def _to_response(txn: Transaction, table: Namespaces, path: str) -> dict[str, Any]:
     namespace = table.by_path[path]
-    about = About.decode(await txn.get(about_path(path, _parent(table, path))))
+    about = NamespaceMetadata.decode(await txn.get(metadata_path(path, _parent(table, path))))
     return {
         "id": namespace.id,
         "uuid": namespace.uuid,

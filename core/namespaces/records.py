@@ -14,7 +14,7 @@ from holdfast.proto.errors import AlreadyExists, Corruption
 from holdfast.storage.decoding import FORMAT, decode_record
 
 
-class About(msgspec.Struct, frozen=True, kw_only=True):
+class NamespaceMetadata(msgspec.Struct, frozen=True, kw_only=True):
     """The metadata of a namespace. created: RFC 3339, UTC."""
 
     created: str
@@ -26,7 +26,7 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.msgpack.encode(self)
 
     @classmethod
-    def decode(cls, record: bytes | None) -> About:
+    def decode(cls, record: bytes | None) -> NamespaceMetadata:
         """Decode a stored record. Raises Corruption."""
         if record is None:
             raise Corruption("a namespace's metadata record is missing: restore this node from its peers")
@@ -38,7 +38,7 @@ def name_in_parent(name: str) -> str:
     return f"namespace/{name}"
 
 
-def about_path(path: str, parent: Scope) -> str:
+def metadata_path(path: str, parent: Scope) -> str:
     """Return the storage path of the metadata record for the namespace at `path`."""
     return parent.shared(name_in_parent(path.removeprefix(parent.path).removesuffix("/")))
 

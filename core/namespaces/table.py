@@ -47,7 +47,7 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True):
     dropping: tuple[str, ...] = ()
 
 
-class Place(msgspec.Struct, frozen=True):
+class NamespacePath(msgspec.Struct, frozen=True):
     """A request's namespace and the path relative to it.
 
     missing: the requested namespace does not exist, and `scope` is its nearest existing ancestor.
@@ -58,7 +58,7 @@ class Place(msgspec.Struct, frozen=True):
     missing: bool = False
 
     def __repr__(self) -> str:
-        return f"<Place {self.scope!r}>"
+        return f"<NamespacePath {self.scope!r}>"
 
 
 class Namespaces:
@@ -97,13 +97,13 @@ class Namespaces:
         path = self._by_id.get(token.rpartition(".")[2])
         return ROOT if path is None else self.scope(path) or ROOT
 
-    def locate(self, namespace: str, path: str) -> Place:
+    def locate(self, namespace: str, path: str) -> NamespacePath:
         """Resolve a request's namespace: the named one, extended by any child namespaces at the start of the path.
 
         Raises InvalidArgument if the name is malformed.
         """
         if not namespace and not self.by_path:
-            return Place(ROOT, path)
+            return NamespacePath(ROOT, path)
         base = canonical(namespace)
         if base and base not in self.by_path:
             names = base.removesuffix("/").split("/")
@@ -112,7 +112,7 @@ class Namespaces:
                 for length in range(len(names) - 1, -1, -1)
                 if (entry := self.scope("".join(f"{name}/" for name in names[:length]))) is not None
             )
-            return Place(ancestor, base[len(ancestor.path) :] + path, missing=True)
+            return NamespacePath(ancestor, base[len(ancestor.path) :] + path, missing=True)
         while self.by_path:
             name, separator, rest = path.partition("/")
             if not separator or not rest or f"{base}{name}/" not in self.by_path:
@@ -120,7 +120,7 @@ class Namespaces:
             base, path = f"{base}{name}/", rest
         scope = self.scope(base)
         assert scope is not None
-        return Place(scope, path)
+        return NamespacePath(scope, path)
 
     def from_root(self, scope: Scope) -> Sequence[Scope]:
         """Return a namespace and its ancestors, the root first."""

@@ -24,7 +24,7 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
 from holdfast.core.plugin.forms import Networks, PathPattern
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.tokens import ROOT_POLICY, named, tokens_prefix
+from holdfast.core.tokens import ROOT_POLICY, by_accessor, tokens_prefix
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
@@ -208,7 +208,7 @@ def _put(ctx: HandlerContext, view: StorageView, stored: NetworkRules, rules: di
 async def _open(ctx: HandlerContext, tree: StorageView) -> Response:
     _require_root(ctx)
     assert isinstance(tree, Transaction)
-    token = await named(tree.view(tokens_prefix(ROOT)), ctx.caller.accessor, now=ctx.now)
+    token = await by_accessor(tree.view(tokens_prefix(ROOT)), ctx.caller.accessor, now=ctx.now)
     entry = None if token is None else token.entry
     if (
         entry is None

@@ -14,10 +14,10 @@ import msgspec
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
-from holdfast.core.identity import identified
-from holdfast.core.mounts.router import MatchedPath, Route, Router, members_of
+from holdfast.core.identity import with_identity
+from holdfast.core.mounts.router import MatchedPath, Route, Router, parse_parameters
 from holdfast.core.mounts.table import NO_ROUTE, mount_table
-from holdfast.core.namespaces import Namespaces, Place, api_lock
+from holdfast.core.namespaces import NamespacePath, Namespaces, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Admitted, Call
@@ -26,12 +26,12 @@ from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.contract import Action
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
-from holdfast.core.policy.approvals import Waiting, who_asked
-from holdfast.core.policy.guard import check_leave, guarded, leave_alone
+from holdfast.core.policy.approvals import PendingRequest, requester_token
+from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
 from holdfast.core.policy.rules import Capability
 from holdfast.core.reads.decision_cache import CachedDecision, DecisionCache
 from holdfast.core.request import Operation
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.proto.errors import (
@@ -51,7 +51,7 @@ _RESOLVABLE = (Reason.SECOND_FACTOR, Reason.APPROVAL)
 _PUTS = (Operation.UPDATE, Operation.CREATE)
 """Operations that resolve to a create or an update, depending on whether the target exists."""
 
-_TokenLookup = Callable[..., Awaitable[Known | None]]
+_TokenLookup = Callable[..., Awaitable[AuthenticatedToken | None]]
 
 
 class Admission:
@@ -82,7 +82,7 @@ class Admission:
         self._policy.forget()
         self._network.forget()
 
-    async def identify(self, call: Call, txn: Transaction) -> Known:
+    async def identify(self, call: Call, txn: Transaction) -> AuthenticatedToken:
         """Authenticate the caller and set `call.place` to the request's namespace.
 
         Raises Unauthenticated. Raises PermissionDenied if the token's entity is disabled or deleted, or if the target
@@ -96,7 +96,7 @@ class Admission:
         token = await self.recognize(call, txn)
         await call.trail.recognised(txn, token)
         if token.entry.entity_id:
-            token = await txn.cached(("identified", token), lambda part: identified(part, token))
+            token = await txn.cached(("identified", token), lambda part: with_identity(part, token))
         call.trail.identity_policies = () if token.identity is None else token.identity.policies
         if not token.scope.contains(call.place.scope):
             raise PermissionDenied(
@@ -118,14 +118,14 @@ class Admission:
         call.found = await self._find(txn, call)
         return namespaces
 
-    async def recognize(self, call: Call, txn: Transaction) -> Known:
+    async def recognize(self, call: Call, txn: Transaction) -> AuthenticatedToken:
         """Return the request's token, or the requester's token for a request that awaited approval. Policies are not
         checked.
 
         Raises Unauthenticated, and FailedPrecondition if the request waited too long.
         """
-        if isinstance(call.settled, Waiting):
-            return await who_asked(txn, call.settled, call.request.remote_address, self._runtime.now())
+        if isinstance(call.settled, PendingRequest):
+            return await requester_token(txn, call.settled, call.request.remote_address, self._runtime.now())
         token = call.request.token
         recognised = self._batch.recognised if token.startswith(BATCH_PREFIX) else tokens.recognised
         known = await txn.cached(
@@ -133,26 +133,26 @@ class Admission:
         )
         return tokens.check(known, now=self._runtime.now(), remote_address=call.request.remote_address)
 
-    async def _look_up_token(self, txn: Transaction, token: str, recognised: _TokenLookup) -> Known:
+    async def _look_up_token(self, txn: Transaction, token: str, recognised: _TokenLookup) -> AuthenticatedToken:
         scope = (await stored_namespaces(txn)).scope_of_token(token)
         mounted = (await mount_table(txn, scope)).auth_uuids
         known = await recognised(txn.view(tokens.tokens_prefix(scope)), token, mounted=mounted, scope=scope)
         if known is None:
-            raise Unauthenticated(tokens.REFUSED)  # raise, so that invalid tokens are never cached
+            raise Unauthenticated(tokens.INVALID_TOKEN_MESSAGE)  # raise, so that invalid tokens are never cached
         return known
 
-    def _check_lock(self, namespaces: Namespaces, place: Place) -> None:
+    def _check_lock(self, namespaces: Namespaces, place: NamespacePath) -> None:
         if not api_lock.unlocks(place.path):
             namespaces.check_open(place.scope)
 
-    async def permit(self, txn: Transaction, token: Known, access: AccessRequest) -> Decision:
+    async def permit(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Raise PermissionDenied unless the token's policies allow the access without MFA or approval."""
         decision = await self._check_policies(txn, token, msgspec.structs.replace(access, now=self._runtime.now()))
         if not decision.allowed:
             raise PermissionDenied(f"permission denied: {decision.detail}, which this kind of request does not support")
         return decision
 
-    async def _check_policies(self, txn: Transaction, token: Known, access: AccessRequest) -> Decision:
+    async def _check_policies(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Like `permit`, but return a denial that MFA or approval can resolve instead of raising (see `guarded`)."""
         decision = await self._policy.decide(txn, token, access)
         if not decision.allowed and decision.reason not in _RESOLVABLE:
@@ -183,7 +183,7 @@ class Admission:
         self,
         call: Call,
         txn: Transaction,
-        token: Known,
+        token: AuthenticatedToken,
         operation: Operation,
         *,
         sudo: bool = False,
@@ -205,7 +205,7 @@ class Admission:
             place = msgspec.structs.replace(place, path=path)
         return [await self._check_policies(txn, token, self._access_request(call, place, token, operation, sudo=sudo))]
 
-    async def route(self, call: Call, txn: Transaction, token: Known, *, stream: bool = False) -> Admitted:
+    async def route(self, call: Call, txn: Transaction, token: AuthenticatedToken, *, stream: bool = False) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts.
 
         stream: the request cannot become a write. Raises NeedsLeave if it requires MFA or approval.
@@ -240,12 +240,12 @@ class Admission:
             context = msgspec.structs.replace(context, caller=dataclasses.replace(context.caller, sudo=True))
         admitted = Admitted(token, route, context)
         if call.request.leave:
-            admitted = leave_alone(admitted)
+            admitted = without_handler(admitted)
         if stream or call.settled is not None:
-            check_leave(call.settled, decisions, operation.value)
+            check_authorization(call.settled, decisions, operation.value)
         if not all(one.allowed for one in decisions):
             origin_node, random_bytes = call.request.forwarded_by or self._node_id, self._runtime.random_bytes
-            return await guarded(
+            return await enforce_conditions(
                 call, txn, admitted, decisions, operation.value, node_id=origin_node, random_bytes=random_bytes
             )
         if call.request.leave:
@@ -258,7 +258,7 @@ class Admission:
         return admitted
 
     def _access_request(
-        self, call: Call, place: Place, token: Known, operation: Operation, *, sudo: bool = False
+        self, call: Call, place: NamespacePath, token: AuthenticatedToken, operation: Operation, *, sudo: bool = False
     ) -> AccessRequest:
         """Build the policy query for a request."""
         now = self._runtime.now()
@@ -266,7 +266,7 @@ class Admission:
             call.request, place, token, operation, sudo=sudo, now=now, settled=call.settled is not None
         )
 
-    async def resume(self, call: Call, txn: Transaction, waiting: Waiting) -> Admitted:
+    async def resume(self, call: Call, txn: Transaction, waiting: PendingRequest) -> Admitted:
         """Admit an approved request as its original requester, against the current state.
 
         call: the request that unwraps it. Raises the same errors as `identify` and `route`, and FailedPrecondition if
@@ -305,7 +305,7 @@ class Admission:
         call.mount_type = route.mount_type
         data, call.ignored = None if request.data else cached.defaults, ()
         if data is None:
-            data, call.ignored = members_of(request, route.spec.fields, free_form=route.spec.free_form)
+            data, call.ignored = parse_parameters(request, route.spec.fields, free_form=route.spec.free_form)
         assert call.now is not None, "set by the cache lookup"
         compute = self.contexts.compute(call, route)
         subrequest = partial(self.subrequest, call, txn, token)
@@ -314,7 +314,9 @@ class Admission:
         )
         return Admitted(token, route, context)
 
-    async def _resolve(self, call: Call, txn: Transaction, token: Known) -> tuple[Route, HandlerContext, Operation]:
+    async def _resolve(
+        self, call: Call, txn: Transaction, token: AuthenticatedToken
+    ) -> tuple[Route, HandlerContext, Operation]:
         """Return a request's route, handler context and effective operation."""
         route = self._routed(call)
         call.ignored, call.mount_type = route.ignored, route.mount_type
@@ -338,7 +340,7 @@ class Admission:
         if context.operation not in _PUTS:
             return context.operation
         exists = route.path_spec.exists
-        target_exists = exists is None or await txn.look(exists(context, view_of(txn, route)))
+        target_exists = exists is None or await txn.read_uncached(exists(context, view_of(txn, route)))
         return Operation.UPDATE if target_exists else Operation.CREATE
 
     async def _find(self, txn: Transaction, call: Call) -> MatchedPath | HoldfastError:
@@ -370,14 +372,20 @@ class Admission:
         return self.router.resolve(call.found, call.request)
 
     def context_of(
-        self, call: Call, txn: Transaction, route: Route, token: Known, auth_mounts: Container[str]
+        self, call: Call, txn: Transaction, route: Route, token: AuthenticatedToken, auth_mounts: Container[str]
     ) -> HandlerContext:
         """Build the context for the handler of a route."""
         subrequest = partial(self.subrequest, call, txn, token)
         return self.contexts.of(call, txn, route, token, auth_mounts=auth_mounts, elsewhere=subrequest)
 
     async def subrequest(
-        self, call: Call, txn: Transaction, token: Known, operation: Operation, path: str, data: Mapping[str, Any]
+        self,
+        call: Call,
+        txn: Transaction,
+        token: AuthenticatedToken,
+        operation: Operation,
+        path: str,
+        data: Mapping[str, Any],
     ) -> Mapping[str, Any]:
         """Run a read-only request on another mount for a handler, with the caller's token and in the same
         transaction. This implements `HandlerContext.elsewhere`."""

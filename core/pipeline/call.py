@@ -14,14 +14,14 @@ from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import Kind, MountTable
-from holdfast.core.namespaces import Place
+from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.acting import ActContext
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.request import Act, Operation, Request, Response
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.redacted import Redacted
@@ -66,7 +66,7 @@ class Limits:
 class Admitted(msgspec.Struct, frozen=True):
     """An authenticated, routed and authorized request."""
 
-    known: Known
+    known: AuthenticatedToken
     route: Route
     context: HandlerContext
 
@@ -169,7 +169,7 @@ class Call:
         self.refused = False
         self.settled: Any = None
         self.now: datetime | None = None
-        self.place = Place(ROOT, request.path)
+        self.place = NamespacePath(ROOT, request.path)
         self.found: MatchedPath | HoldfastError | None = None
         self.mounts: MountTable | None = None
         self.alias: tuple[str, str] | None = None

@@ -13,17 +13,17 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.namespaces import Place
+from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.call import Call
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.contract import AskElsewhere, Compute
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest
-from holdfast.core.policy.passwords import password_by
+from holdfast.core.policy.passwords import generate_password
 from holdfast.core.reads.decision_cache import CachedDecision
 from holdfast.core.request import Operation, Request
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.storage.transaction import Transaction
 
 
@@ -52,7 +52,7 @@ class Contexts:
         call: Call,
         txn: Transaction,
         route: Route,
-        token: Known,
+        token: AuthenticatedToken,
         *,
         auth_mounts: Container[str],
         elsewhere: AskElsewhere,
@@ -77,7 +77,7 @@ class Contexts:
             auth_mounts=auth_mounts,
             allows=partial(self._allows, call.request, call.place.scope, txn, route, token),
             elsewhere=elsewhere,
-            make_password=partial(password_by, txn, call.place.scope, self._runtime.random_bytes),
+            make_password=partial(generate_password, txn, call.place.scope, self._runtime.random_bytes),
             longest_ttl_s=self._longest_ttl_s,
             mount_ttl_s=route.mount.config.default_lease_ttl_s if route.mount else 0,
             mount_max_ttl_s=route.mount.config.max_lease_ttl_s if route.mount else 0,
@@ -108,7 +108,7 @@ class Contexts:
             compute=compute or Memo(self._workers),
             allows=partial(self._allows, request, scope, txn, route, token),
             elsewhere=elsewhere,
-            make_password=partial(password_by, txn, scope, self._runtime.random_bytes),
+            make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
         )
 
     def compute(self, call: Call, route: Route) -> Compute:
@@ -123,21 +123,21 @@ class Contexts:
         scope: Scope,
         txn: Transaction,
         route: Route,
-        token: Known,
+        token: AuthenticatedToken,
         operation: Operation,
         path: str,
     ) -> bool:
         """Return whether the caller may perform another operation in the same mount (`HandlerContext.allows`)."""
         other = msgspec.structs.replace(request, operation=operation, data={}, wrap_ttl_s=0)
-        place = Place(scope, route.mount_path + path)
+        place = NamespacePath(scope, route.mount_path + path)
         access = access_request(other, place, token, operation, now=self._runtime.now())
         return (await self._policy.decide(txn, token, access)).allowed
 
 
 def access_request(
     request: Request,
-    place: Place,
-    token: Known,
+    place: NamespacePath,
+    token: AuthenticatedToken,
     operation: Operation,
     *,
     sudo: bool = False,

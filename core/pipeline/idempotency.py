@@ -148,7 +148,7 @@ class Recorder:
             )
         try:
             response = await response_codec.decode_async(record.answer)
-        except response_codec.UnknownForm:
+        except response_codec.UnknownFormat:
             raise Corruption(_DAMAGED) from None
         if response.warnings == _NOT_RECORDED.warnings:
             raise OutcomeUnknown(_NOT_RECORDED.warnings[0])

@@ -17,19 +17,19 @@ import msgspec
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.core.mounts.router import DeclaredAction, members_of
+from holdfast.core.mounts.router import DeclaredAction, parse_parameters
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.idempotency import fingerprint
-from holdfast.core.pipeline.postprocess import ignoring
+from holdfast.core.pipeline.postprocess import ignored_parameters_warning
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.plugin.contract import Action, ActionContext, Guard
-from holdfast.core.policy.approvals import Waiting, decoded
-from holdfast.core.policy.guard import NeedsLeave, check_leave
+from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
+from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
@@ -62,13 +62,13 @@ _log = structlog.stdlib.get_logger(__name__)
 Decide = Callable[[Call], Awaitable[Caller]]
 """Authorizes a call and returns the caller, or raises the denial."""
 
-Audited = Callable[[Call, Coroutine[Any, Any, Known]], Awaitable[Known]]
+Audited = Callable[[Call, Coroutine[Any, Any, AuthenticatedToken]], Awaitable[AuthenticatedToken]]
 """Awaits an authorization within the call's deadline, and audits a denial."""
 
 T = TypeVar("T")
 
 
-class Waits(FailedPrecondition):
+class ApprovalRequired(FailedPrecondition):
     """An action or stream requires approval. answer: the response with the wrapping token, if it can be returned."""
 
     def __init__(self, response: Response) -> None:
@@ -79,7 +79,7 @@ class Waits(FailedPrecondition):
         self.answer = response
 
 
-class Actions:
+class ActionRunner:
     """Authorizes, deduplicates, runs and audits actions.
 
     accept: validates a request and creates its call.
@@ -182,7 +182,7 @@ class Actions:
     async def resume(self, request: Request, response: Response) -> Response:
         """Run an approved action that `request` has unwrapped, on the leader or on the node that received
         the request."""
-        waiting = decoded(response.granted)
+        waiting = decode_pending_request(response.granted)
         approved = waiting.request(request)
         declared = self._admission.router.action(approved)
         assert declared is not None, "the leader has already routed this action"
@@ -210,7 +210,9 @@ class Actions:
         task.add_done_callback(ended)
         return task
 
-    async def _execute(self, request: Request, declared: DeclaredAction, waited: Waiting | None = None) -> Response:
+    async def _execute(
+        self, request: Request, declared: DeclaredAction, waited: PendingRequest | None = None
+    ) -> Response:
         action, audited, response = declared.action, request, None
         if action.guard is Guard.NOTHING:
             return await self._run(request, declared, NOBODY)
@@ -224,7 +226,7 @@ class Actions:
         try:
             async with self._audit_outcome(audited, decide) as caller:
                 response = await self._run(request, declared, caller)
-        except Waits as waits:
+        except ApprovalRequired as waits:
             return waits.answer
         except OutcomeUnknown:
             if response is None or not action.must_arrive(response):
@@ -232,13 +234,13 @@ class Actions:
             _log.error("answer_given_without_an_audited_outcome", request_id=request.id)
         return response
 
-    def _decision(self, declared: DeclaredAction, *, asks: bool = True, waited: Waiting | None = None) -> Decide:
+    def _decision(self, declared: DeclaredAction, *, asks: bool = True, waited: PendingRequest | None = None) -> Decide:
         return partial(self._authorize, action=declared.action, sudo=declared.sudo, asks=asks, waited=waited)
 
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
-        data, ignored = members_of(request, declared.members)
+        data, ignored = parse_parameters(request, declared.members)
         response = await declared.action.run(ActionContext(request, declared.fields, data, caller))
-        return msgspec.structs.replace(response, warnings=(*response.warnings, *ignoring(ignored)))
+        return msgspec.structs.replace(response, warnings=(*response.warnings, *ignored_parameters_warning(ignored)))
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
         """Return a context manager that requires `sudo` for the request and audits the outcome of its body.
@@ -257,10 +259,10 @@ class Actions:
         """
         try:
             return await decide()
-        except NeedsLeave as needed:
+        except NeedsAuthorization as needed:
             response = await self._write(self._accept(msgspec.structs.replace(call.request, leave=True)))
             if response.wrap_info is not None:
-                raise Waits(response) from None
+                raise ApprovalRequired(response) from None
             call.settled = needed.proven
         return await decide()
 
@@ -301,7 +303,7 @@ class Actions:
         action: Action | None = None,
         sudo: bool = True,
         asks: bool = True,
-        waited: Waiting | None = None,
+        waited: PendingRequest | None = None,
     ) -> Caller:
         """Authorize and audit a request, and return the caller.
 
@@ -310,7 +312,7 @@ class Actions:
         if self.check_tokens is not None:
             self.check_tokens()
 
-        async def decide(call: Call, txn: Transaction) -> Known:
+        async def decide(call: Call, txn: Transaction) -> AuthenticatedToken:
             known = await self._admission.identify(call, txn)
             if known.entry.num_uses:
                 raise PermissionDenied("a token with a use limit cannot be used for node operations")
@@ -320,7 +322,7 @@ class Actions:
             if not call.place.scope.is_root or call.place.missing:
                 raise Unimplemented(_ROOT_ONLY)
             if asks:
-                check_leave(call.settled, decisions, operation.value)
+                check_authorization(call.settled, decisions, operation.value)
             await call.trail.decision()
             return known
 

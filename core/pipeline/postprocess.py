@@ -14,17 +14,17 @@ import msgspec
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.identity.mfa.codes import from_headers
-from holdfast.core.identity.mfa.logins import LoginAt, second_factor
+from holdfast.core.identity.mfa.logins import LoginOrigin, enforce_login_mfa
 from holdfast.core.leases import revocation_jobs, store
 from holdfast.core.leases.engine_calls import private_bytes
 from holdfast.core.leases.entries import LeaseEntry
-from holdfast.core.leases.holders import earlier, looked_at_next
+from holdfast.core.leases.holders import earlier, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import lifetime_s, longest_s, next_slot
-from holdfast.core.logins.token_issue import holder_of, issue
+from holdfast.core.logins.token_issue import issue, resolve_entity
 from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted, Call
-from holdfast.core.pipeline.side_effects import Acting
+from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import NewLease
 from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S
 from holdfast.core.quotas.lease_counts import LeaseReservation
@@ -32,7 +32,7 @@ from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.request import Login, Response
 from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
-from holdfast.core.tokens.lineage import standing
+from holdfast.core.tokens.lineage import load_valid_token
 from holdfast.core.wrapping import wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 from holdfast.storage.transaction import Transaction
@@ -62,7 +62,7 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
     own_end, own_mount = (None, "") if admitted.known.hash else (holder.expires, holder.mount)
     ends = own_end
     if token:
-        lineage = await standing(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
+        lineage = await load_valid_token(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
         if lineage is None:
             raise Unauthenticated("the token is no longer valid: log in again and send the new token")
         ends = earlier(own_end, lineage.ends)
@@ -88,11 +88,11 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
         acting_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if acting else None,
         generation=await revocation_jobs.generation(txn.view(LEASES_PREFIX)),
     )
-    store.add(txn.view(LEASES_PREFIX), looked_at_next(entry, ends))
+    store.add(txn.view(LEASES_PREFIX), schedule_check(entry, ends))
     return entry
 
 
-def as_lenient(call: Call, response: Response) -> Response:
+def add_lenient_fields(call: Call, response: Response) -> Response:
     """Add the mount type and the warning about ignored parameters to the response of a lenient request.
 
     A response from another node already has both.
@@ -100,11 +100,11 @@ def as_lenient(call: Call, response: Response) -> Response:
     if not call.request.lenient or not call.mount_type or response.mount_type:
         return response
     return msgspec.structs.replace(
-        response, mount_type=call.mount_type, warnings=(*response.warnings, *ignoring(call.ignored))
+        response, mount_type=call.mount_type, warnings=(*response.warnings, *ignored_parameters_warning(call.ignored))
     )
 
 
-def ignoring(names: tuple[str, ...]) -> tuple[str, ...]:
+def ignored_parameters_warning(names: tuple[str, ...]) -> tuple[str, ...]:
     """Return Vault's warning about ignored parameters, or nothing if there are none."""
     return (f"Endpoint ignored these unrecognized parameters: [{' '.join(sorted(names))}]",) if names else ()
 
@@ -112,7 +112,7 @@ def ignoring(names: tuple[str, ...]) -> tuple[str, ...]:
 class Postprocessor:
     """Processes the login, lease, side effect and wrapping of a response. batch: issues batch tokens."""
 
-    def __init__(self, batch: BatchTokens, quotas: LeaseQuotas, acting: Acting, runtime: Runtime) -> None:
+    def __init__(self, batch: BatchTokens, quotas: LeaseQuotas, acting: SideEffectRunner, runtime: Runtime) -> None:
         self._batch = batch
         self._quotas = quotas
         self._acting = acting
@@ -174,9 +174,9 @@ class Postprocessor:
         if at is None:
             assert route.mount is not None, "only a mounted auth method can return a login"
             codes = from_headers(call.request.mfa)
-            at = LoginAt(route.mount, route.mount_path, call.place.path, context.scope, codes)
+            at = LoginOrigin(route.mount, route.mount_path, call.place.path, context.scope, codes)
         remote_address, now = call.request.remote_address, context.now
-        entity_id, identity = await holder_of(
+        entity_id, identity = await resolve_entity(
             login,
             txn,
             at,
@@ -185,7 +185,7 @@ class Postprocessor:
             random_bytes=random_bytes,
             without_primary=call.without_primary,
         )
-        mfa_response = await second_factor(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
+        mfa_response = await enforce_login_mfa(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
         if mfa_response is not None:
             return mfa_response
         call.trail.made, auth, warnings = await issue(

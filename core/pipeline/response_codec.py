@@ -47,7 +47,7 @@ _COPIED_FIELDS = (
 """Fields that are copied unchanged between `Response` and its encoded form."""
 
 
-class UnknownForm(Exception):
+class UnknownFormat(Exception):
     """The bytes are not a response in a format that this version supports."""
 
 
@@ -84,7 +84,7 @@ def decode(encoded: bytes) -> Response:
             **{name: getattr(fields, name) for name in _COPIED_FIELDS},
         )
     except (*MALFORMED, ValueError):
-        raise UnknownForm("not an encoded response") from None
+        raise UnknownFormat("not an encoded response") from None
 
 
 async def encode_async(response: Response) -> bytes:

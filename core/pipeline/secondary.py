@@ -20,7 +20,7 @@ from holdfast.core.pipeline.call import Admitted, Call, Limits
 from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.request import Operation, Response
-from holdfast.core.tokens import Known, store
+from holdfast.core.tokens import AuthenticatedToken, store
 from holdfast.proto.errors import (
     Fatal,
     HoldfastError,
@@ -101,7 +101,7 @@ class SecondaryWrites:
                     await self._release_use(call)
                 raise
 
-    async def claim_use(self, call: Call, txn: Transaction, known: Known) -> None:
+    async def claim_use(self, call: Call, txn: Transaction, known: AuthenticatedToken) -> None:
         """Store a pending use in the token before the primary commits anything for it."""
         if not writes_shared(txn) or _owns_pending_use(call, known):
             return
@@ -133,13 +133,13 @@ class SecondaryWrites:
         call.committed = call.deadline.sent = False
 
 
-def check_use_left(call: Call, known: Known) -> None:
+def check_use_left(call: Call, known: AuthenticatedToken) -> None:
     """Raise Unauthenticated if the token's last use went to a write whose outcome is unknown."""
     if known.entry.num_uses == 1 and _has_abandoned_use(call, known):
-        raise Unauthenticated(tokens.REFUSED)
+        raise Unauthenticated(tokens.INVALID_TOKEN_MESSAGE)
 
 
-async def count_use(call: Call, txn: Transaction, known: Known) -> None:
+async def count_use(call: Call, txn: Transaction, known: AuthenticatedToken) -> None:
     """Count this request's use of a token, and the pending use that an earlier request left."""
     view = txn.view(tokens.tokens_prefix(known.scope))
     if _has_abandoned_use(call, known):
@@ -158,12 +158,12 @@ def _claim_of(call: Call) -> bytes:
     return identity and hashlib.sha256(identity).digest()[:_CLAIM_BYTES]
 
 
-def _owns_pending_use(call: Call, known: Known) -> bool:
+def _owns_pending_use(call: Call, known: AuthenticatedToken) -> bool:
     pending = known.entry.pending_use
     return bool(pending) and pending == (call.use_claim or _claim_of(call))
 
 
-def _has_abandoned_use(call: Call, known: Known) -> bool:
+def _has_abandoned_use(call: Call, known: AuthenticatedToken) -> bool:
     return bool(known.entry.pending_use) and not _owns_pending_use(call, known)
 
 

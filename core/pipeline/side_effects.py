@@ -15,11 +15,11 @@ from typing import Any
 import msgspec
 import structlog
 
-from holdfast.cluster.peer.stats import QuietLog
+from holdfast.cluster.peer.stats import RateLimitedLog
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
-from holdfast.core.leases.holders import Holders, looked_at_next
+from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.pipeline.call import Admitted, Call, Intent
@@ -43,7 +43,7 @@ LOG_EVERY_S = 10.0
 log = structlog.stdlib.get_logger(__name__)
 
 
-class Acting:
+class SideEffectRunner:
     """Runs side effects, and confirms or revokes their leases.
 
     check_side_effects: raises Unavailable while this cluster must not change external systems.
@@ -53,7 +53,7 @@ class Acting:
         self._check_side_effects = check_side_effects
         self._committer = committer
         self._runtime = runtime
-        self._log = QuietLog(structlog.get_logger(__name__), clock=runtime.monotonic, interval_s=LOG_EVERY_S)
+        self._log = RateLimitedLog(structlog.get_logger(__name__), clock=runtime.monotonic, interval_s=LOG_EVERY_S)
         self._running = Counter[str]()
         self._in_progress: dict[tuple[bytes, int], asyncio.Task[Response]] = {}
 
@@ -185,7 +185,7 @@ class Acting:
             confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, acting_until=None)
             ended, ends = await Holders(txn, now).ends(entry)
             if not ended:
-                store.change(view, entry, looked_at_next(confirmed, ends))
+                store.change(view, entry, schedule_check(confirmed, ends))
                 return
         raise Unavailable(
             "the lease expired before its secret was created, and the secret is being revoked: retry the request"
@@ -201,7 +201,7 @@ class Acting:
         async def end(call: Call, txn: Transaction) -> None:  # noqa: ARG001  (the form of a Step)
             view, entry = txn.view(LEASES_PREFIX), await _load_unconfirmed(txn, intent)
             if entry is not None and undo:
-                store.to_revoke(view, entry, self._runtime.now())
+                store.mark_for_revocation(view, entry, self._runtime.now())
             elif entry is not None:
                 store.remove(view, entry)
             if not undo and intent.act.forget is not None and await _is_mounted(intent, txn):

@@ -24,7 +24,7 @@ from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
-from holdfast.core.pipeline.side_effects import Acting
+from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import LoginRefused
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import (
@@ -49,7 +49,7 @@ REFUSED_BY = "refused_by"
 """The error detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
 
 
-class Writes:
+class WritePath:
     """Commits writes on the leader. check_room: raises NoSpace when secrets engines must not store more data."""
 
     def __init__(
@@ -57,7 +57,7 @@ class Writes:
         admission: Admission,
         committer: Committer,
         postprocessor: Postprocessor,
-        acting: Acting,
+        acting: SideEffectRunner,
         *,
         runtime: Runtime,
         limits: Limits,

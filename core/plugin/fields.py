@@ -315,7 +315,7 @@ def parse(
     or repeats part of the path is ignored, because Vault's clients send every parameter that they know.
     """
     if not free_form and any(
-        value and not stands_in(path, value) for name, value in data.items() if name not in declared
+        value and not repeats_path(path, value) for name, value in data.items() if name not in declared
     ):
         takes = ", ".join(declared) or "none"
         raise InvalidArgument(
@@ -339,7 +339,7 @@ def parse(
     return parsed
 
 
-def stands_in(path: str, value: Any) -> bool:
+def repeats_path(path: str, value: Any) -> bool:
     """Return whether a value only repeats segments of the request's path."""
     return isinstance(value, str) and f"/{value.strip('/')}/" in f"/{path}/"
 

@@ -16,20 +16,20 @@ from typing import Any, Protocol
 
 import msgspec
 
-from holdfast.core.policy.conditions import DETAILS, Conditions, Wanted
+from holdfast.core.policy.conditions import DETAILS, Conditions, UnmetCondition
 from holdfast.core.policy.parameters import refusal
 from holdfast.core.policy.patterns import Trie, overlaps, priority
 from holdfast.core.policy.rules import Allowed, Capability, Rule
 from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Operation
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.storage.transaction import Transaction
 
 
 class Policy(Protocol):
     """Authorizes requests. The default is to deny."""
 
-    async def decide(self, txn: Transaction, known: Known, access: AccessRequest) -> Decision:
+    async def decide(self, txn: Transaction, known: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Evaluate the token's policies, which are those of its own namespace.
 
         txn: reads the stored policies, which become preconditions of the request's write.
@@ -103,7 +103,7 @@ class Source:
 
 
 @dataclass(frozen=True, slots=True)
-class Granted:
+class MergedRules:
     """The merged rules of all policies for one pattern."""
 
     pattern: str = field(repr=False)
@@ -138,8 +138,8 @@ class Decision:
     reason: Reason
     missing: Capability | None = None
     detail: str = ""
-    deciding: Granted | None = field(default=None, repr=False)
-    considered: tuple[Granted, ...] = field(default=(), repr=False)
+    deciding: MergedRules | None = field(default=None, repr=False)
+    considered: tuple[MergedRules, ...] = field(default=(), repr=False)
     same_beside: bool = field(default=False, repr=False)
 
     @property
@@ -221,7 +221,7 @@ class Acl:
             for pattern, granted in compiled.granted.items()
         )
 
-    def _matching(self, path: str, operation: Operation) -> tuple[Granted, ...]:
+    def _matching(self, path: str, operation: Operation) -> tuple[MergedRules, ...]:
         """Return all matching patterns, the deciding one first. For a list, `a/` also matches as `a`."""
         exact = self._exact(path)
         if exact is None and operation is Operation.LIST:
@@ -237,7 +237,7 @@ class Acl:
         wild = sorted(matches.items(), key=lambda match: priority(match[0]), reverse=True)
         return tuple(granted for _, granted in ([exact, *wild] if exact is not None else wild))
 
-    def _wildcard_matches(self, path: str) -> dict[str, Granted]:
+    def _wildcard_matches(self, path: str) -> dict[str, MergedRules]:
         """Return the matching wildcard patterns."""
         matches = dict(self._plain.trie.matches(path))
         return (
@@ -247,7 +247,7 @@ class Acl:
     def _same_beside(self, path: str) -> bool:
         return self._plain.trie.same_beside(path) and (self._own is None or self._own.trie.same_beside(path))
 
-    def _exact(self, path: str) -> tuple[str, Granted] | None:
+    def _exact(self, path: str) -> tuple[str, MergedRules] | None:
         own = None if self._own is None else self._own.trie.exact(path)
         return own or self._plain.trie.exact(path)
 
@@ -263,17 +263,17 @@ class _Compiled:
             for pattern, listed in sources.items():
                 if (same := below.granted.get(pattern)) is not None:
                     listed[:0] = same.sources
-        self.granted: Mapping[str, Granted] = {
+        self.granted: Mapping[str, MergedRules] = {
             pattern: _merge_rules(pattern, listed) for pattern, listed in sources.items()
         }
         segments = [pattern.split("/") for pattern in self.granted]
         self.weight = sum(len(names) for names in segments if "+" in names)
-        self.trie: Trie[Granted] = Trie()
+        self.trie: Trie[MergedRules] = Trie()
         for pattern, granted in self.granted.items():
             self.trie.add(pattern, granted)
 
 
-def _evaluate(granted: Granted, access: AccessRequest) -> tuple[Reason, Capability | None, str]:
+def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capability | None, str]:
     if Capability.DENY in granted.capabilities:
         return Reason.DENIED, None, "the rule denies all access to this path"
     needed = _REQUIRED_CAPABILITY[access.operation]
@@ -297,12 +297,12 @@ def _evaluate(granted: Granted, access: AccessRequest) -> tuple[Reason, Capabili
         condition.missing(access.address, access.now, needed, settled=access.settled)
         for condition in granted.conditions
     ]
-    if lacks := next((wanted for wanted in Wanted if wanted in missing), None):
+    if lacks := next((wanted for wanted in UnmetCondition if wanted in missing), None):
         return Reason(lacks.value), None, DETAILS[lacks]
     return Reason.ALLOWED, None, ""
 
 
-def _check_wrapping(granted: Granted, wrap_s: int | None) -> str:
+def _check_wrapping(granted: MergedRules, wrap_s: int | None) -> str:
     low, high = granted.min_wrapping_s, granted.max_wrapping_s
     if not low and not high:
         return ""
@@ -315,13 +315,13 @@ def _check_wrapping(granted: Granted, wrap_s: int | None) -> str:
     return ""
 
 
-def _merge_rules(pattern: str, sources: Sequence[Source]) -> Granted:
+def _merge_rules(pattern: str, sources: Sequence[Source]) -> MergedRules:
     rules = [source.rule for source in sources]
     capabilities = frozenset[Capability]().union(*(rule.capabilities for rule in rules))
     if Capability.DENY in capabilities:
-        return Granted(pattern, frozenset((Capability.DENY,)), None, {}, frozenset(), 0, 0, tuple(sources))
+        return MergedRules(pattern, frozenset((Capability.DENY,)), None, {}, frozenset(), 0, 0, tuple(sources))
     bounded = [rule.allowed for rule in rules if rule.allowed is not None]
-    return Granted(
+    return MergedRules(
         pattern=pattern,
         capabilities=capabilities,
         allowed=_join(bounded) if bounded else None,

@@ -23,8 +23,8 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.policy.conditions import Factor
 from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Request
-from holdfast.core.tokens import Known, named, tokens_prefix
-from holdfast.core.tokens.store import end_of, entry_at, from_bound
+from holdfast.core.tokens import AuthenticatedToken, by_accessor, tokens_prefix
+from holdfast.core.tokens.store import address_allowed, effective_expiration, entry_at
 from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
@@ -44,7 +44,7 @@ class Approval(msgspec.Struct, frozen=True, kw_only=True):
     groups: frozenset[str]
 
 
-class Waiting(msgspec.Struct, frozen=True, kw_only=True):
+class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request that awaits approval.
 
     data: the parameters, as JSON.
@@ -100,21 +100,21 @@ class Waiting(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def __repr__(self) -> str:
-        return f"<Waiting {self.operation} approvals={len(self.approvals)}>"
+        return f"<PendingRequest {self.operation} approvals={len(self.approvals)}>"
 
 
-def decoded(waiting: bytes) -> Waiting:
+def decode_pending_request(waiting: bytes) -> PendingRequest:
     """Decode a stored pending request. Raises Corruption."""
-    return decode_record(waiting, Waiting, "a pending request's record")
+    return decode_record(waiting, PendingRequest, "a pending request's record")
 
 
-async def waiting_in(txn: Transaction, wrapped: Wrapped) -> Waiting:
+async def load_pending_request(txn: Transaction, wrapped: Wrapped) -> PendingRequest:
     """Return the pending request under a wrapping token, with only the approvals that still count. Raises Corruption.
 
     Entities that were merged since count once, and cannot approve a request that one of them made. Approvals by
     disabled or deleted entities are dropped.
     """
-    waiting = decoded(wrapped.waiting)
+    waiting = decode_pending_request(wrapped.waiting)
     scope = (await stored_namespaces(txn)).scope(waiting.namespace)
     if scope is None:
         return waiting
@@ -127,15 +127,17 @@ async def waiting_in(txn: Transaction, wrapped: Wrapped) -> Waiting:
     return msgspec.structs.replace(waiting, approvals=tuple(valid.values()))
 
 
-async def who_asked(txn: Transaction, waiting: Waiting, remote_address: str, now: datetime) -> Known:
+async def requester_token(
+    txn: Transaction, waiting: PendingRequest, remote_address: str, now: datetime
+) -> AuthenticatedToken:
     """Return the requester's token. Raises FailedPrecondition if it is no longer valid from this address."""
     scope = (await stored_namespaces(txn)).scope(waiting.namespace)
     if scope is not None:
         view, mounted = txn.view(tokens_prefix(scope)), (await mount_table(txn, scope)).auth_uuids
         entry = await entry_at(view, waiting.token)
-        ends = now if entry is None else await end_of(view, entry, mounted)
-        if entry is not None and ends > now and from_bound(entry, remote_address):
-            return Known(waiting.token, entry, scope, ends=ends)
+        ends = now if entry is None else await effective_expiration(view, entry, mounted)
+        if entry is not None and ends > now and address_allowed(entry, remote_address):
+            return AuthenticatedToken(waiting.token, entry, scope, ends=ends)
     raise FailedPrecondition(
         "the requester's token has expired, was revoked or cannot be used from this address: send the original"
         " request again"
@@ -145,7 +147,7 @@ async def who_asked(txn: Transaction, waiting: Waiting, remote_address: str, now
 async def defer(
     txn: Transaction,
     request: Request,
-    known: Known,
+    known: AuthenticatedToken,
     factors: Sequence[Factor],
     methods: Collection[str],
     *,
@@ -171,7 +173,7 @@ async def defer(
             " with `holdfast read`, and unwrap the response once it is approved",
             details={"ask": "by path"},
         )
-    waiting = Waiting(
+    waiting = PendingRequest(
         operation=request.operation,
         path=request.path,
         within=request.namespace,
@@ -193,7 +195,7 @@ async def defer(
         ttl_s=min(waits_s, request.wrap_ttl_s or waits_s),
         waiting=msgspec.msgpack.encode(waiting),
     )
-    return await store.keep(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
+    return await store.store_under_new_token(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
 
 
 def approval_mounts() -> Sequence[SystemMount]:
@@ -215,16 +217,18 @@ def approval_mounts() -> Sequence[SystemMount]:
     ]
 
 
-async def _load_pending(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, Known, Wrapped, Waiting]:
+async def _load_pending(
+    ctx: HandlerContext, tree: StorageView
+) -> tuple[Transaction, AuthenticatedToken, Wrapped, PendingRequest]:
     assert isinstance(tree, Transaction)
-    token = await named(tree.view(tokens_prefix(ctx.scope)), ctx.data["accessor"], now=ctx.now)
-    known = None if token is None else Known(token.hash, token.entry, ctx.scope)
+    token = await by_accessor(tree.view(tokens_prefix(ctx.scope)), ctx.data["accessor"], now=ctx.now)
+    known = None if token is None else AuthenticatedToken(token.hash, token.entry, ctx.scope)
     wrapped = None if known is None else await store.find(tree, known)
     if known is None or wrapped is None or not wrapped.waiting:
         raise InvalidArgument(
             "no pending request has this accessor: it has expired or was already run", field="accessor"
         )
-    return tree, known, wrapped, await waiting_in(tree, wrapped)
+    return tree, known, wrapped, await load_pending_request(tree, wrapped)
 
 
 async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -243,7 +247,7 @@ async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
     return Response(data={"approved": waiting.approved})
 
 
-async def _check_approver(txn: Transaction, waiting: Waiting, subject: Subject) -> None:
+async def _check_approver(txn: Transaction, waiting: PendingRequest, subject: Subject) -> None:
     """Raise PermissionDenied if the approver is the requester, or is from another namespace, whose groups may have the
     same names.
     """

@@ -37,7 +37,7 @@ _WINDOW = re.compile(
 _DURATION = Duration("Maximum time that a request waits for approval.")
 
 
-class Wanted(enum.StrEnum):
+class UnmetCondition(enum.StrEnum):
     """A condition that a request does not meet."""
 
     NETWORK = "network"
@@ -95,19 +95,19 @@ class Conditions:
     factors: tuple[Factor, ...] = ()
     waits_s: int = APPROVAL_S
 
-    def missing(self, address: str, now: datetime | None, operation: str, *, settled: bool) -> Wanted | None:
+    def missing(self, address: str, now: datetime | None, operation: str, *, settled: bool) -> UnmetCondition | None:
         """Return the first condition that a request does not meet, or None.
 
         address: "host:port". settled: the request has passed MFA and obtained its approvals.
         """
         if self.networks and not contained(address, self.networks):
-            return Wanted.NETWORK
+            return UnmetCondition.NETWORK
         if self.windows and not (now is not None and any(window.holds(now) for window in self.windows)):
-            return Wanted.TIME
+            return UnmetCondition.TIME
         if self.methods and not settled:
-            return Wanted.SECOND_FACTOR
+            return UnmetCondition.SECOND_FACTOR
         if not settled and self.factors_for(operation):
-            return Wanted.APPROVAL
+            return UnmetCondition.APPROVAL
         return None
 
     def factors_for(self, operation: str) -> Sequence[Factor]:
@@ -115,11 +115,11 @@ class Conditions:
         return [element for element in self.factors if not element.operations or operation in element.operations]
 
 
-DETAILS: Mapping[Wanted, str] = {
-    Wanted.NETWORK: "the rule does not allow the request's source address (bound_cidrs)",
-    Wanted.TIME: "the rule does not allow requests at this time (allowed_times)",
-    Wanted.SECOND_FACTOR: "the rule requires MFA on every request (mfa_methods)",
-    Wanted.APPROVAL: "the rule requires approval by other users (control_group)",
+DETAILS: Mapping[UnmetCondition, str] = {
+    UnmetCondition.NETWORK: "the rule does not allow the request's source address (bound_cidrs)",
+    UnmetCondition.TIME: "the rule does not allow requests at this time (allowed_times)",
+    UnmetCondition.SECOND_FACTOR: "the rule requires MFA on every request (mfa_methods)",
+    UnmetCondition.APPROVAL: "the rule requires approval by other users (control_group)",
 }
 
 

@@ -28,7 +28,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.names import all_names
-from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Granted
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.store import (
@@ -38,7 +38,7 @@ from holdfast.core.policy.store import (
     policy_text,
 )
 from holdfast.core.policy.templates import EntityPolicies
-from holdfast.core.tokens import ROOT_POLICY, Known, tokens_prefix
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
@@ -316,7 +316,7 @@ def _explain(decision: Decision, acl: Acl) -> dict[str, Any]:
     }
 
 
-def _rule(granted: Granted) -> dict[str, Any]:
+def _rule(granted: MergedRules) -> dict[str, Any]:
     return {
         "path": granted.pattern,
         "capabilities": sorted(granted.capabilities),
@@ -329,10 +329,10 @@ async def _holder_by_accessor(ctx: HandlerContext, view: StorageView) -> _Policy
     if not accessor:
         raise InvalidArgument("accessor is required: provide the accessor of a token", field="accessor")
     store = _tree(view).view(tokens_prefix(ctx.scope))
-    return await _holder(ctx, view, await tokens.named(store, accessor, now=ctx.now, mounted=ctx.auth_mounts))
+    return await _holder(ctx, view, await tokens.by_accessor(store, accessor, now=ctx.now, mounted=ctx.auth_mounts))
 
 
-async def _holder(ctx: HandlerContext, view: StorageView, result: Known | None) -> _PolicyHolder:
+async def _holder(ctx: HandlerContext, view: StorageView, result: AuthenticatedToken | None) -> _PolicyHolder:
     if result is None:
         raise NotFound("no such token: it does not exist, has expired or was revoked")
     return await _load_holder(view, ctx.scope, result.entry.policies, result.entry.entity_id)

@@ -14,19 +14,19 @@ import msgspec
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.codes import from_headers
-from holdfast.core.identity.mfa.logins import WRONG
-from holdfast.core.identity.mfa.settings import Method, Standing
+from holdfast.core.identity.mfa.logins import WRONG_CODE_MESSAGE
+from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Method
 from holdfast.core.pipeline.call import Admitted, Call
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.policy.acl import Decision
-from holdfast.core.policy.approvals import Waiting, defer
+from holdfast.core.policy.approvals import PendingRequest, defer
 from holdfast.core.policy.conditions import Conditions, Factor
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 
-class Proven(msgspec.Struct, frozen=True):
+class MfaProof(msgspec.Struct, frozen=True):
     """The proof that a request has passed MFA. methods: the methods that it passed."""
 
     methods: frozenset[str]
@@ -36,10 +36,10 @@ class Proven(msgspec.Struct, frozen=True):
         return not factors and self.methods.issuperset(methods)
 
 
-class NeedsLeave(Exception):
+class NeedsAuthorization(Exception):
     """The policies allow the request once it passes MFA or approval. proven: the proof that it will then have."""
 
-    def __init__(self, proven: Proven) -> None:
+    def __init__(self, proven: MfaProof) -> None:
         super().__init__()
         self.proven = proven
 
@@ -48,27 +48,29 @@ async def _no_op(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: A
     return Response()
 
 
-def leave_alone(admitted: Admitted) -> Admitted:
+def without_handler(admitted: Admitted) -> Admitted:
     """Return the request with a no-op handler, so that only its conditions are checked."""
     spec = dataclasses.replace(admitted.route.spec, handler=_no_op, writes=True, reads=False)
     return Admitted(admitted.known, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
 
 
-def check_leave(settled: Waiting | Proven | None, decisions: Sequence[Decision], operation: str) -> None:
+def check_authorization(
+    settled: PendingRequest | MfaProof | None, decisions: Sequence[Decision], operation: str
+) -> None:
     """Raise NeedsLeave if a rule requires MFA or approval that the request has not yet obtained.
 
     Raises FailedPrecondition if the rules now require more than the request has obtained.
     """
     _, methods, approvals = _requirements(decisions, operation)
     if settled is None and (methods or approvals):
-        raise NeedsLeave(Proven(frozenset(methods)))
+        raise NeedsAuthorization(MfaProof(frozenset(methods)))
     if settled is not None and not settled.settles(approvals, methods):
         raise FailedPrecondition(
             "the policies have changed and now require additional MFA or approval: send the request again"
         )
 
 
-async def guarded(
+async def enforce_conditions(
     call: Call,
     txn: Transaction,
     admitted: Admitted,
@@ -92,8 +94,8 @@ async def guarded(
         assert token.identity is not None or not codes
         for method, code in codes:
             identity = txn.view(identity_prefix(token.scope))
-            if not await factors.prove(identity, ctx.caller.entity_id, method, code, ctx.now):
-                return Response(refusal=WRONG)
+            if not await factors.verify_code(identity, ctx.caller.entity_id, method, code, ctx.now):
+                return Response(refusal=WRONG_CODE_MESSAGE)
         if not approvals:
             return await handler(ctx, view)
         return await defer(
@@ -122,7 +124,9 @@ def _requirements(decisions: Sequence[Decision], operation: str) -> tuple[list[C
     return conditions, methods, list(dict.fromkeys(item for c in conditions for item in c.factors_for(operation)))
 
 
-async def _codes(txn: Transaction, token: Known, call: Call, names: Sequence[str]) -> list[tuple[Method, str]]:
+async def _codes(
+    txn: Transaction, token: AuthenticatedToken, call: Call, names: Sequence[str]
+) -> list[tuple[Method, str]]:
     """Return each required MFA method once, with the code that the request supplies for it."""
     if not names:
         return []
@@ -130,7 +134,7 @@ async def _codes(txn: Transaction, token: Known, call: Call, names: Sequence[str
         raise PermissionDenied(
             "permission denied: this request requires MFA, but the token has no entity; log in with an auth method"
         )
-    settings, supplied = await Standing.of(txn, token.scope), from_headers(call.request.mfa)
+    settings, supplied = await EffectiveMfaSettings.of(txn, token.scope), from_headers(call.request.mfa)
     codes: dict[str, tuple[Method, str]] = {}
     for name in names:
         method = settings.method(name)

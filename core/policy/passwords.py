@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from holdfast.common.hcl import Body, Item, Misplaced, parse, plain, refuse
+from holdfast.common.hcl import Body, HclError, Item, parse, plain, refuse
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
@@ -53,7 +53,7 @@ def read(text: str) -> PasswordPolicy:
     """Parse a password policy. Raises InvalidArgument with the line and column of the error."""
     try:
         return _policy(parse(text))
-    except Misplaced as misplaced:
+    except HclError as misplaced:
         raise misplaced.located(text) from None
 
 
@@ -110,7 +110,7 @@ def _random_below(bound: int, random_bytes: Callable[[int], bytes]) -> int:
     return drawn % bound
 
 
-async def password_by(
+async def generate_password(
     txn: Transaction, scope: Scope, random_bytes: Callable[[int], bytes], name: str, *, without: str = ""
 ) -> str:
     """Generate a password from a stored password policy. Implements MakePassword."""

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.common.hcl import Body, Item, Lines, Misplaced, Value, parse, refuse
+from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse, refuse
 from holdfast.core.plugin import Duration
 from holdfast.core.policy import conditions, templates
 from holdfast.core.policy.conditions import Conditions
@@ -69,7 +69,7 @@ def read(text: str) -> tuple[Rule, ...]:
     """Parse an HCL or JSON policy into rules, in document order. Raises InvalidArgument with the line and column."""
     try:
         return tuple(_rules(text))
-    except Misplaced as error:
+    except HclError as error:
         raise error.located(text) from None
 
 

@@ -18,11 +18,11 @@ import msgspec
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
-from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, Granted, Reason
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
-from holdfast.core.tokens import ROOT_POLICY, Known
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
@@ -144,7 +144,7 @@ class StoredPolicies:
         self._serials = itertools.count()
         self._in_thread = asyncio.Semaphore(1)
 
-    async def decide(self, txn: Transaction, known: Known, access: AccessRequest) -> Decision:
+    async def decide(self, txn: Transaction, known: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Evaluate the token's policies for a request."""
         if ROOT_POLICY in known.entry.policies:
             return Decision(Reason.ALLOWED, deciding=_ROOT, same_beside=True)
@@ -269,4 +269,4 @@ def policy_name(name: str) -> str:
     return name
 
 
-_ROOT = Granted("", _EVERYTHING, None, {}, frozenset(), 0, 0, ())
+_ROOT = MergedRules("", _EVERYTHING, None, {}, frozenset(), 0, 0, ())

@@ -14,7 +14,7 @@ TALLIES_MAX = 10_000
 """The maximum number of tallies. At the limit all are dropped and recomputed on demand."""
 
 
-class Place(NamedTuple):
+class QuotaTarget(NamedTuple):
     """The leases that a quota covers: those of a namespace under `path` and not under any path in `without`.
 
     Paths match in whole segments. namespace: its full path.
@@ -77,10 +77,10 @@ class LeaseCounts:
     """The tallies of all quotas, and the reservations in flight."""
 
     def __init__(self) -> None:
-        self._tallies: dict[Place, _Tally] = {}
+        self._tallies: dict[QuotaTarget, _Tally] = {}
         self._in_flight: set[LeaseReservation] = set()
 
-    def take(self, reservation: LeaseReservation, limits: Sequence[tuple[Place, int]]) -> Place | None:
+    def take(self, reservation: LeaseReservation, limits: Sequence[tuple[QuotaTarget, int]]) -> QuotaTarget | None:
         """Reserve a lease under all given limits or under none. Idempotent for the same reservation.
 
         Return None on success, and otherwise a place that is full or has not been counted yet.
@@ -104,11 +104,11 @@ class LeaseCounts:
                 tally.given -= 1
         reservation.tallies = []
 
-    def wait_s(self, place: Place, now: float) -> float:
+    def wait_s(self, place: QuotaTarget, now: float) -> float:
         """Return the seconds until a place may be counted again. now: monotonic seconds."""
         return max(0.0, self._tally(place).again_at_s - now)
 
-    def begin(self, place: Place) -> Count:
+    def begin(self, place: QuotaTarget) -> Count:
         """Begin a count. The caller then counts the stored leases and calls `finish`.
 
         The count need not be a snapshot: it may or may not include leases that are issued or end meanwhile.
@@ -131,7 +131,7 @@ class LeaseCounts:
         """Drop all tallies. Reservations in flight are retained."""
         self._tallies.clear()
 
-    def _tally(self, place: Place) -> _Tally:
+    def _tally(self, place: QuotaTarget) -> _Tally:
         tally = self._tallies.get(place)
         if tally is None:
             if len(self._tallies) >= TALLIES_MAX:

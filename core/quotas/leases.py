@@ -15,7 +15,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces
-from holdfast.core.quotas.lease_counts import LeaseCounts, LeaseReservation, Place
+from holdfast.core.quotas.lease_counts import LeaseCounts, LeaseReservation, QuotaTarget
 from holdfast.core.quotas.limiter import rules_path
 from holdfast.core.quotas.rules import LeaseCount, Quotas, Rules
 from holdfast.core.reads.record_cache import CachedRecords
@@ -62,7 +62,7 @@ class LeaseQuotas:
         self._tallies = LeaseCounts()
         self._term = -1
         self._unknown = self._settled = 0
-        self._counting: dict[Place, asyncio.Task[None]] = {}
+        self._counting: dict[QuotaTarget, asyncio.Task[None]] = {}
         self._one_count, self._one_reading = asyncio.Lock(), asyncio.Lock()
 
     async def admit(self, reservation: LeaseReservation, scope: Scope) -> None:
@@ -108,7 +108,7 @@ class LeaseQuotas:
         self._namespaces.forget()
         self._tallies.forget()
 
-    async def _applicable(self, path: str, scope: Scope) -> list[tuple[Place, str, Scope, LeaseCount]]:
+    async def _applicable(self, path: str, scope: Scope) -> list[tuple[QuotaTarget, str, Scope, LeaseCount]]:
         """Return the quotas that apply to a lease: at most one per namespace, from the root down."""
         barrier = self._barrier()
         namespaces = await self._namespaces.get(TABLE_PATH, barrier)
@@ -131,7 +131,7 @@ class LeaseQuotas:
             self._term = term
             self._tallies.forget()
 
-    async def _await_count(self, place: Place) -> None:
+    async def _await_count(self, place: QuotaTarget) -> None:
         """Wait for a count. Concurrent callers share it, and it finishes even if they are cancelled."""
         counting = self._counting.get(place)
         if counting is None:
@@ -139,7 +139,7 @@ class LeaseQuotas:
             counting.add_done_callback(lambda _: self._counting.pop(place))
         await asyncio.shield(counting)
 
-    async def _count(self, place: Place) -> None:
+    async def _count(self, place: QuotaTarget) -> None:
         async with self._one_count:
             count = self._tallies.begin(place)
             await self._settle()
@@ -159,7 +159,7 @@ class LeaseQuotas:
             raise Unavailable("the leases under a quota cannot be counted right now: retry the request") from None
         self._settled = unknown
 
-    async def _count_stored(self, place: Place) -> int:
+    async def _count_stored(self, place: QuotaTarget) -> int:
         """Count the stored leases of a place by scanning only their keys."""
         barrier = self._barrier()
         base = barrier.physical(_storage_prefix(place, place.path))
@@ -189,13 +189,13 @@ class _Compiled:
     def __init__(self, record: bytes | None) -> None:
         self._quotas = Quotas.decode(record).lease_counts
         self._rules = Rules(self._quotas.items())
-        self._places: dict[str, Place] = {}
+        self._places: dict[str, QuotaTarget] = {}
 
     def deciding(self, path: str) -> tuple[str, LeaseCount] | None:
         """Return the name and the quota that apply to a lease issued at a path, or None."""
         return self._rules.deciding(path) if self._rules else None
 
-    def place(self, scope: Scope, name: str) -> Place:
+    def place(self, scope: Scope, name: str) -> QuotaTarget:
         """Return the leases that a quota covers: those under its path, except those under a more specific quota."""
         place = self._places.get(name)
         if place is None:
@@ -203,10 +203,10 @@ class _Compiled:
             below = f"{path}/" if path else ""
             others = (other.path.removesuffix("/") for other in self._quotas.values())
             inner = frozenset(other for other in others if other != path and other.startswith(below))
-            place = self._places[name] = Place(scope.path, path, inner)
+            place = self._places[name] = QuotaTarget(scope.path, path, inner)
         return place
 
 
-def _storage_prefix(place: Place, path: str) -> str:
+def _storage_prefix(place: QuotaTarget, path: str) -> str:
     """Return the storage prefix of the leases issued under a path."""
     return f"{LEASES_PREFIX}/entry/{place.namespace}{path}".removesuffix("/")

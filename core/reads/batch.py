@@ -18,7 +18,7 @@ import msgspec
 
 from holdfast.core.audit.broker import AuditBroker
 from holdfast.core.audit.reads import ReadLines
-from holdfast.core.audit.trail import AuditTrail, Standing, prehash
+from holdfast.core.audit.trail import AuditContext, AuditTrail, prehash
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.contexts import view_of
@@ -30,7 +30,7 @@ from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError
 from holdfast.storage.transaction import Transaction
 
 
-class ReadsTogether:
+class ReadBatch:
     """The state of one batch. accept: creates the call for a request. begin: begins a transaction; raises Sealed."""
 
     def __init__(
@@ -51,7 +51,7 @@ class ReadsTogether:
         self._now = now
         self._node_id = node_id
         self._token: tuple[str | None, Hashable] = None, None
-        self._cache_hits: list[tuple[int, Standing, str, Response | HoldfastError | None]] = []
+        self._cache_hits: list[tuple[int, AuditContext, str, Response | HoldfastError | None]] = []
         self._lines: list[tuple[int, AuditBroker, Sequence[bytes]]] = []
         self._begun: list[tuple[AuditBroker, Awaitable[bool]]] = []
 
@@ -132,7 +132,7 @@ class ReadsTogether:
     def _set_response(
         self,
         index: int,
-        audit_context: Standing,
+        audit_context: AuditContext,
         response: Response | HoldfastError,
         mount_type: str,
         audited: Response | None = None,

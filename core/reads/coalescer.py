@@ -10,19 +10,19 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.reads.batch import ReadsTogether
+from holdfast.core.reads.batch import ReadBatch
 from holdfast.core.reads.decision_cache import DecisionCache
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.storage.cache import RecordCache
 
-AT_ONCE_MAX = 32
+READS_PER_ITERATION_MAX = 32
 """The number of reads served before yielding to other tasks: about a millisecond of work."""
 
 _Waiting = tuple[Request, asyncio.Future[Response | HoldfastError | None]]
 
 
-class ReadsInTurn:
+class ReadCoalescer:
     """Collects response cache hits into batches.
 
     together: creates a batch.
@@ -32,7 +32,7 @@ class ReadsInTurn:
 
     def __init__(
         self,
-        new_batch: Callable[[Sequence[Request]], ReadsTogether],
+        new_batch: Callable[[Sequence[Request]], ReadBatch],
         decisions: DecisionCache,
         cache: RecordCache,
         limiter: RateLimiter | None,
@@ -70,7 +70,7 @@ class ReadsInTurn:
     async def _serve_waiting(self) -> None:
         for _ in iter(self._overdue, False):
             await asyncio.sleep(0)
-        waiting, self._waiting = self._waiting[:AT_ONCE_MAX], self._waiting[AT_ONCE_MAX:]
+        waiting, self._waiting = self._waiting[:READS_PER_ITERATION_MAX], self._waiting[READS_PER_ITERATION_MAX:]
         if self._waiting:
             self._begin()  # in the next iteration
         responses: Sequence[Response | HoldfastError | None] = [None] * len(waiting)

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 import msgspec
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES
-from holdfast.core.audit.trail import Standing
+from holdfast.core.audit.trail import AuditContext
 from holdfast.core.mounts.paths import split
-from holdfast.core.mounts.router import Route, members_of
-from holdfast.core.namespaces import Place
+from holdfast.core.mounts.router import Route, parse_parameters
+from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.call import Admitted, Call
 from holdfast.core.plugin.contract import inline, no_password, nobody, nothing_allowed
 from holdfast.core.request import Operation, Request, Response, StoredJson
@@ -31,8 +31,8 @@ class CachedDecision(NamedTuple):
 
     admitted: Admitted
     operation: Operation
-    place: Place
-    standing: Standing
+    place: NamespacePath
+    standing: AuditContext
     defaults: Mapping[str, Any] | None
 
     def beside(self, name: str) -> CachedDecision:
@@ -53,13 +53,13 @@ class CachedDecision(NamedTuple):
         return "<CachedDecision>"
 
 
-class CachedAnswer(NamedTuple):
+class CachedResponse(NamedTuple):
     """A response without its stored field, which is read from the physical `key` on every hit (see StoredMember)."""
 
     response: Response
     member: str
     key: bytes
-    standing: Standing
+    standing: AuditContext
     mount_type: str
     ends: datetime
 
@@ -71,7 +71,7 @@ class CachedAnswer(NamedTuple):
         return msgspec.structs.replace(self.response, data=data)
 
     def __repr__(self) -> str:
-        return "<CachedAnswer>"
+        return "<CachedResponse>"
 
 
 class DecisionCache:
@@ -106,7 +106,7 @@ class DecisionCache:
         admitted = Admitted(admitted.known, msgspec.structs.replace(route, data={}, ignored=()), blank)
         defaults = route.data if not request.data else _defaults(request, route)
         path = _folder(request.path) if same_beside else request.path
-        txn.keep(
+        txn.cache_put(
             _decision_key(self.token_key(request.token), request, operation, path),
             CachedDecision(admitted, operation, call.place, call.trail.standing(), defaults),
         )
@@ -122,9 +122,9 @@ class DecisionCache:
             return None
         cached: CachedDecision | None = None
         if operation is not Operation.LIST:
-            cached = txn.kept(_decision_key(token, request, operation, _folder(request.path)))
+            cached = txn.cache_get(_decision_key(token, request, operation, _folder(request.path)))
         if cached is None:
-            cached = txn.kept(_decision_key(token, request, operation, request.path))
+            cached = txn.cache_get(_decision_key(token, request, operation, request.path))
         elif cached.admitted.known.ends > now:
             try:
                 cached = cached.beside(split(request.path, request.operation)[-1])
@@ -154,21 +154,21 @@ class DecisionCache:
         blank = msgspec.structs.replace(response, data={**response.data, stored.name: None}, stored=None)
         ends = known.ends if stored.ends is None else min(known.ends, stored.ends)
         key = txn.physical(f"{txn.view(route.view_prefix).prefix}/{stored.path}")
-        entry = CachedAnswer(blank, stored.name, key, cached.standing, route.mount_type, ends)
-        txn.keep_result(_response_key(token, request), entry, since)
+        entry = CachedResponse(blank, stored.name, key, cached.standing, route.mount_type, ends)
+        txn.cache_put_result(_response_key(token, request), entry, since)
 
     def find_responses(
         self, requests: Sequence[Request], txn: Transaction, now: datetime
-    ) -> Sequence[CachedAnswer | None]:
+    ) -> Sequence[CachedResponse | None]:
         """Return the cached response for each request, or None on a miss."""
-        results: list[CachedAnswer | None] = []
+        results: list[CachedResponse | None] = []
         token, name = None, None
         for request in requests:
-            cached: CachedAnswer | None = None
+            cached: CachedResponse | None = None
             if _is_cacheable(request):
                 if request.token != token:
                     token, name = request.token, self.token_key(request.token)
-                cached = txn.kept(_response_key(name, request))
+                cached = txn.cache_get(_response_key(name, request))
             results.append(None if cached is None or cached.ends <= now else cached)
         return results
 
@@ -195,7 +195,7 @@ def _defaults(request: Request, route: Route) -> Mapping[str, Any] | None:
     """Return the parameter values of an equal request that sends none, or None if some are required."""
     try:
         bare = msgspec.structs.replace(request, data={})
-        return members_of(bare, route.spec.fields, free_form=route.spec.free_form)[0]
+        return parse_parameters(bare, route.spec.fields, free_form=route.spec.free_form)[0]
     except InvalidArgument:
         return None
 

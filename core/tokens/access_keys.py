@@ -70,7 +70,7 @@ async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: Ba
         raise InvalidArgument(
             "an access key requires a service token, because batch tokens cannot be revoked", field="type"
         )
-    view = token_scope.here(ctx, tree)
+    view = token_scope.request_store(ctx, tree)
     token = await store.by_token(view, created.auth["client_token"], now=ctx.now, mounted=ctx.auth_mounts)
     assert token is not None, "the token was just created"
     name = store.access_key_name(token)

@@ -23,7 +23,7 @@ import msgspec
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
 from holdfast.core.tokens.entries import TokenEntry
-from holdfast.core.tokens.store import Known, end_of
+from holdfast.core.tokens.store import AuthenticatedToken, effective_expiration
 from holdfast.proto.errors import Corruption, FailedPrecondition
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Precondition
@@ -83,14 +83,20 @@ class BatchTokens:
             )
         return token
 
-    async def recognised(self, view: StorageView, token: str, *, mounted: Container[str], scope: Scope) -> Known | None:
+    async def recognised(
+        self, view: StorageView, token: str, *, mounted: Container[str], scope: Scope
+    ) -> AuthenticatedToken | None:
         """Decrypt a batch token, whether or not it has expired. Return None if it is not authentic."""
         entry = await self._decrypt(token, scope)
-        return None if entry is None else Known("", entry, scope, ends=await end_of(view, entry, mounted))
+        return (
+            None
+            if entry is None
+            else AuthenticatedToken("", entry, scope, ends=await effective_expiration(view, entry, mounted))
+        )
 
     async def known(
         self, view: StorageView, token: str, *, now: datetime, mounted: Container[str], scope: Scope
-    ) -> Known | None:
+    ) -> AuthenticatedToken | None:
         """Return a valid batch token of a namespace, or None if it is invalid or has expired."""
         known = await self.recognised(view, token, mounted=mounted, scope=scope)
         return None if known is None or known.ends <= now else known

@@ -28,7 +28,7 @@ from holdfast.core.tokens import roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
 from holdfast.core.tokens.roles import TokenRole
-from holdfast.core.tokens.store import TOKEN_CHARS_MAX, Known
+from holdfast.core.tokens.store import TOKEN_CHARS_MAX, AuthenticatedToken
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
@@ -72,9 +72,9 @@ async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTo
     """
     if isinstance(ctx.caller.token, TokenEntry) and ctx.caller.token.type == TokenType.BATCH:
         raise FailedPrecondition("a batch token cannot create tokens: use a service token")
-    view = token_scope.here(ctx, tree)
-    parent = await store.named(
-        token_scope.callers(ctx, tree), ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts
+    view = token_scope.request_store(ctx, tree)
+    parent = await store.by_accessor(
+        token_scope.caller_store(ctx, tree), ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts
     )
     if parent is None:
         raise Unauthenticated("the token is no longer valid: log in again and send the new token")
@@ -112,7 +112,7 @@ async def _missing_policy_warnings(ctx: HandlerContext, tree: StorageView, polic
     return tuple(f"policy {name!r} does not exist yet: it grants nothing until it is created" for name in unknown)
 
 
-async def _check_id(ctx: HandlerContext, view: StorageView, parent: Known, chosen: str) -> None:
+async def _check_id(ctx: HandlerContext, view: StorageView, parent: AuthenticatedToken, chosen: str) -> None:
     """Validate a custom token ID. Only root may choose one, since it may be guessable. A "." is reserved for prefixes
     and namespace IDs.
     """
@@ -144,7 +144,7 @@ def auth_of(entry: TokenEntry, now: datetime, token: str, identity_policies: Seq
 
 
 def _entry(
-    ctx: HandlerContext, parent: Known, role: TokenRole | None, role_name: str, *, orphan: bool
+    ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | None, role_name: str, *, orphan: bool
 ) -> tuple[TokenEntry, tuple[str, ...]]:
     data = ctx.data
     if data["no_parent"]:
@@ -214,7 +214,7 @@ def _check_batch(bounds: Mapping[str, int], policies: tuple[str, ...]) -> None:
         raise InvalidArgument("a batch token cannot have the root policy", field="policies")
 
 
-def _policies(ctx: HandlerContext, parent: Known, role: TokenRole | None) -> tuple[str, ...]:
+def _policies(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | None) -> tuple[str, ...]:
     """Return the new token's policies, following handleCreateCommon in Vault's token_store.go.
 
     A role applies only if it lists allowed or disallowed policies. Otherwise the policies must be a subset of the

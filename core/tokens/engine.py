@@ -35,8 +35,8 @@ from holdfast.core.tokens.access_keys import create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.creation import CREATE_FIELDS, auth_of, create_token
 from holdfast.core.tokens.entries import TokenEntry, smaller
-from holdfast.core.tokens.roles import as_role_has_it, role_paths
-from holdfast.core.tokens.store import Known
+from holdfast.core.tokens.roles import apply_role_limits, role_paths
+from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.core.tokens.tidy import sweep_page
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unauthenticated
 from holdfast.storage.transaction import Transaction
@@ -44,7 +44,7 @@ from holdfast.storage.transaction import Transaction
 # Renewing a login token checks with the auth method that its holder could still log in.
 
 
-async def as_of_now(
+async def apply_auth_method_limits(
     ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Engine]
 ) -> TokenEntry:
     """Return a token entry with the limits that currently apply to its renewal.
@@ -212,33 +212,35 @@ class TokenEngine:
         )
 
     async def _renew_self(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        view = token_scope.callers(ctx, tree)
+        view = token_scope.caller_store(ctx, tree)
         known = await self._renewable(ctx, tree, ctx.caller.scope, await _calling_token(ctx, view))
         identity = await token_scope.entity_of(ctx.caller.scope, tree, known.entry)  # a renewal may change its groups
         return _apply_renewal(ctx, view, known, identity[1])
 
     async def _renew(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        view = token_scope.here(ctx, tree)
+        view = token_scope.request_store(ctx, tree)
         known = await self._renewable(ctx, tree, ctx.scope, await _token_from_request(ctx, view))
         return _apply_renewal(ctx, view, known, (await token_scope.entity_of(ctx.scope, tree, known.entry))[1])
 
     async def _renew_accessor(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        view = token_scope.here(ctx, tree)
+        view = token_scope.request_store(ctx, tree)
         known = await self._renewable(ctx, tree, ctx.scope, await _token_from_accessor(ctx, view))
         return _apply_renewal(ctx, view, known, (await token_scope.entity_of(ctx.scope, tree, known.entry))[1])
 
-    async def _renewable(self, ctx: HandlerContext, tree: StorageView, scope: Scope, known: Known) -> Known:
+    async def _renewable(
+        self, ctx: HandlerContext, tree: StorageView, scope: Scope, known: AuthenticatedToken
+    ) -> AuthenticatedToken:
         assert isinstance(tree, Transaction)
         if not known.entry.renewable:
             raise FailedPrecondition("the token is not renewable: log in again, or create a renewable token")
-        entry = await as_role_has_it(tree.view(store.tokens_prefix(scope)), known.entry)
-        entry = await as_of_now(ctx, tree, scope, entry, self._methods)
+        entry = await apply_role_limits(tree.view(store.tokens_prefix(scope)), known.entry)
+        entry = await apply_auth_method_limits(ctx, tree, scope, entry, self._methods)
         if entry.longest_s(ctx.now) <= 0:
             raise FailedPrecondition("the token has reached its maximum TTL: log in again")
-        return Known(known.hash, entry, known.scope)
+        return AuthenticatedToken(known.hash, entry, known.scope)
 
     async def _lookup(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        token, view = ctx.data["token"], token_scope.here(ctx, tree)
+        token, view = ctx.data["token"], token_scope.request_store(ctx, tree)
         if token.startswith(BATCH_PREFIX):
             known = await self._batch.known(view, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
             if known is None:
@@ -270,16 +272,18 @@ async def lookup_self(ctx: HandlerContext, tree: StorageView) -> Response:
     may be stored."""
     if is_batch(ctx):
         return _to_response(ctx, ctx.caller.token, ctx.caller.entity_id, ctx.caller.identity_policies)
-    known = await _calling_token(ctx, token_scope.callers(ctx, tree))
+    known = await _calling_token(ctx, token_scope.caller_store(ctx, tree))
     return _to_response(ctx, known.entry, ctx.caller.entity_id, ctx.caller.identity_policies)
 
 
 async def _lookup_accessor(ctx: HandlerContext, tree: StorageView) -> Response:
-    entry = (await _token_from_accessor(ctx, token_scope.here(ctx, tree))).entry
+    entry = (await _token_from_accessor(ctx, token_scope.request_store(ctx, tree))).entry
     return _to_response(ctx, entry, *await token_scope.entity_of(ctx.scope, tree, entry))
 
 
-def _apply_renewal(ctx: HandlerContext, view: StorageView, known: Known, identity_policies: Sequence[str]) -> Response:
+def _apply_renewal(
+    ctx: HandlerContext, view: StorageView, known: AuthenticatedToken, identity_policies: Sequence[str]
+) -> Response:
     increment_s = ctx.data["increment"]
     renewed = known.entry.renewed_at(ctx.now, increment_s)
     store.store(view, known, renewed)
@@ -290,7 +294,7 @@ def _apply_renewal(ctx: HandlerContext, view: StorageView, known: Known, identit
 
 
 async def _revoke_self(ctx: HandlerContext, tree: StorageView) -> Response:
-    view = token_scope.callers(ctx, tree)
+    view = token_scope.caller_store(ctx, tree)
     await store.revoke(view, await _calling_token(ctx, view))
     return Response()
 
@@ -327,16 +331,16 @@ def is_batch(ctx: HandlerContext) -> bool:
     return isinstance(ctx.caller.token, TokenEntry) and ctx.caller.token.type == TokenType.BATCH
 
 
-async def _calling_token(ctx: HandlerContext, view: StorageView) -> Known:
+async def _calling_token(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
     if is_batch(ctx):
         raise FailedPrecondition(_BATCH)
-    known = await store.named(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)
+    known = await store.by_accessor(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)
     if known is None:
         raise Unauthenticated("the token is no longer valid: log in again and send the new token")
     return known
 
 
-async def _token_from_request(ctx: HandlerContext, view: StorageView) -> Known:
+async def _token_from_request(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
     token = ctx.data["token"]
     if token.startswith(BATCH_PREFIX):
         raise FailedPrecondition(_BATCH)
@@ -346,8 +350,8 @@ async def _token_from_request(ctx: HandlerContext, view: StorageView) -> Known:
     return known
 
 
-async def _token_from_accessor(ctx: HandlerContext, view: StorageView) -> Known:
-    known = await store.named(view, ctx.data["accessor"], now=ctx.now, mounted=ctx.auth_mounts)
+async def _token_from_accessor(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
+    known = await store.by_accessor(view, ctx.data["accessor"], now=ctx.now, mounted=ctx.auth_mounts)
     if known is None:
         raise NotFound("no token with this accessor: it does not exist, has expired or was revoked")
     return known

@@ -12,14 +12,16 @@ from holdfast.core.tokens.entries import TokenEntry
 
 
 @dataclass(frozen=True)
-class Standing:
+class ValidToken:
     """A valid token. ends: its effective expiration, absent renewals; None if it never expires."""
 
     entry: TokenEntry
     ends: datetime | None
 
 
-async def standing(view: StorageView, token_hash: str, now: datetime, mounted: Container[str]) -> Standing | None:
+async def load_valid_token(
+    view: StorageView, token_hash: str, now: datetime, mounted: Container[str]
+) -> ValidToken | None:
     """Return the token with a hash, or None if it is expired or revoked. Reads all of its ancestors.
 
     mounted: the UUIDs of the auth methods that are enabled in its namespace.
@@ -27,5 +29,5 @@ async def standing(view: StorageView, token_hash: str, now: datetime, mounted: C
     entry = await store.entry_at(view, token_hash)
     if entry is None:
         return None
-    ends = await store.end_of(view, entry, mounted)
-    return Standing(entry, None if ends == store.NEVER else ends) if ends > now else None
+    ends = await store.effective_expiration(view, entry, mounted)
+    return ValidToken(entry, None if ends == store.NEVER else ends) if ends > now else None

@@ -116,7 +116,7 @@ async def load(view: StorageView, name: str) -> TokenRole | None:
     return await find(view, f"role/{name}", TokenRole)
 
 
-async def as_role_has_it(view: StorageView, entry: TokenEntry) -> TokenEntry:
+async def apply_role_limits(view: StorageView, entry: TokenEntry) -> TokenEntry:
     """Return a token entry with its role's current limits, for a renewal, as in Vault. Without a role it is unchanged.
 
     Raises FailedPrecondition if the role was deleted, so that its tokens expire at the end of their current TTL.

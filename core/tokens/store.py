@@ -65,7 +65,7 @@ NEVER = datetime.max.replace(tzinfo=UTC)
 
 LONG_AGO = datetime.min.replace(tzinfo=UTC)
 
-REFUSED = "the token is missing or not valid: log in again and send the new token"
+INVALID_TOKEN_MESSAGE = "the token is missing or not valid: log in again and send the new token"  # noqa: S105
 
 
 def tokens_prefix(scope: Scope) -> str:
@@ -74,7 +74,7 @@ def tokens_prefix(scope: Scope) -> str:
 
 
 @dataclass(frozen=True, eq=False)
-class Known:
+class AuthenticatedToken:
     """An authenticated token, with its storage hash and its namespace.
 
     identity: the policies from its entity; None if it has no entity or they were not loaded.
@@ -111,7 +111,7 @@ class Known:
         )
 
 
-NOBODY = Known("", TokenEntry(accessor="", policies=(), created=datetime.fromtimestamp(0, UTC)))
+NOBODY = AuthenticatedToken("", TokenEntry(accessor="", policies=(), created=datetime.fromtimestamp(0, UTC)))
 """The placeholder for the caller of an unauthenticated path."""
 
 
@@ -162,23 +162,25 @@ async def lookup(
     remote_address: str = "",
     mounted: Container[str] = (),
     scope: Scope = ROOT,
-) -> Known:
+) -> AuthenticatedToken:
     """Authenticate a token of a namespace, at a time and from an address. Raises Unauthenticated."""
     return check(await recognised(view, token, mounted=mounted, scope=scope), now=now, remote_address=remote_address)
 
 
-def check(known: Known | None, *, now: datetime, remote_address: str) -> Known:
+def check(known: AuthenticatedToken | None, *, now: datetime, remote_address: str) -> AuthenticatedToken:
     """Return the token if it is valid now and from the address. Otherwise raise Unauthenticated, with one message for
     all causes.
 
     remote_address: "host:port", or "" if unknown, which matches no bound CIDR.
     """
-    if known is None or known.ends <= now or not from_bound(known.entry, remote_address):
-        raise Unauthenticated(REFUSED)
+    if known is None or known.ends <= now or not address_allowed(known.entry, remote_address):
+        raise Unauthenticated(INVALID_TOKEN_MESSAGE)
     return known
 
 
-async def recognised(view: StorageView, token: str, *, mounted: Container[str], scope: Scope) -> Known | None:
+async def recognised(
+    view: StorageView, token: str, *, mounted: Container[str], scope: Scope
+) -> AuthenticatedToken | None:
     """Return a namespace's stored token, expired or not, or None if there is none.
 
     A missing, malformed or unknown token always costs one hash and two reads. The hash is keyed, so neither the stored
@@ -191,29 +193,33 @@ async def recognised(view: StorageView, token: str, *, mounted: Container[str], 
     if record is None:
         return None
     entry = decode(record)
-    return Known(token_hash, entry, scope, ends=await end_of(view, entry, mounted))
+    return AuthenticatedToken(token_hash, entry, scope, ends=await effective_expiration(view, entry, mounted))
 
 
-async def named(view: StorageView, accessor: str, *, now: datetime, mounted: Container[str] = ()) -> Known | None:
+async def by_accessor(
+    view: StorageView, accessor: str, *, now: datetime, mounted: Container[str] = ()
+) -> AuthenticatedToken | None:
     """Return the valid token with an accessor, or None."""
     token_hash = await view.get(f"accessor/{(await _hashes(view)).accessor(accessor)}")
     if token_hash is None:
         return None
     record = await view.get(f"id/{token_hash.decode()}")
     entry = None if record is None else decode(record)
-    if entry is None or not await upheld(view, entry, now, mounted):
+    if entry is None or not await is_valid(view, entry, now, mounted):
         return None
-    return Known(token_hash.decode(), entry)
+    return AuthenticatedToken(token_hash.decode(), entry)
 
 
-async def by_token(view: StorageView, token: str, *, now: datetime, mounted: Container[str] = ()) -> Known | None:
+async def by_token(
+    view: StorageView, token: str, *, now: datetime, mounted: Container[str] = ()
+) -> AuthenticatedToken | None:
     """Look up a token other than the caller's. Return None if it is not valid."""
     token_hash = (await _hashes(view)).token(token)
     record = await view.get(f"id/{token_hash}")
     entry = None if record is None else decode(record)
-    if entry is None or not await upheld(view, entry, now, mounted):
+    if entry is None or not await is_valid(view, entry, now, mounted):
         return None
-    return Known(token_hash, entry)
+    return AuthenticatedToken(token_hash, entry)
 
 
 async def depth(view: StorageView, entry: TokenEntry) -> int:
@@ -227,7 +233,7 @@ async def depth(view: StorageView, entry: TokenEntry) -> int:
     return count
 
 
-async def revoke(view: StorageView, known: Known) -> None:
+async def revoke(view: StorageView, known: AuthenticatedToken) -> None:
     """Revoke a token, which also invalidates all its descendants."""
     view.delete(f"id/{known.hash}")
     view.delete(f"accessor/{(await _hashes(view)).accessor(known.entry.accessor)}")
@@ -238,12 +244,12 @@ async def revoke(view: StorageView, known: Known) -> None:
     view.put(f"ended/{known.hash}", b"")
 
 
-def access_key_name(known: Known) -> str:
+def access_key_name(known: AuthenticatedToken) -> str:
     """Return the name of a token's access key, in uppercase letters and digits. It reveals nothing about the token."""
     return base64.b32encode(bytes.fromhex(known.hash)[: ACCESS_KEY_NAME_CHARS * 5 // 8]).decode()
 
 
-async def revoke_orphaning(view: StorageView, known: Known, *, children_max: int = 500) -> None:
+async def revoke_orphaning(view: StorageView, known: AuthenticatedToken, *, children_max: int = 500) -> None:
     """Revoke a token and make its children orphans. Raises FailedPrecondition if it has too many children."""
     children = await view.list(f"child/{known.hash}", limit=children_max + 1)
     if len(children) > children_max:
@@ -273,7 +279,7 @@ async def accessors(view: StorageView, after: str) -> AsyncGenerator[str, None]:
             yield entry.accessor
 
 
-async def use(view: StorageView, known: Known) -> None:
+async def use(view: StorageView, known: AuthenticatedToken) -> None:
     """Consume one use of a use-limited token. The last use revokes it.
 
     Reads the entry again, because the request itself may have renewed or revoked the token.
@@ -284,12 +290,12 @@ async def use(view: StorageView, known: Known) -> None:
     entry = decode(record)
     assert entry.num_uses > 0
     if entry.num_uses == 1:
-        await revoke(view, Known(known.hash, entry))
+        await revoke(view, AuthenticatedToken(known.hash, entry))
     else:
         store(view, known, msgspec.structs.replace(entry, num_uses=entry.num_uses - 1, pending_use=msgspec.UNSET))
 
 
-def store(view: StorageView, known: Known, entry: TokenEntry) -> None:
+def store(view: StorageView, known: AuthenticatedToken, entry: TokenEntry) -> None:
     """Replace the entry of a token."""
     view.put(f"id/{known.hash}", encode(entry))
 
@@ -299,12 +305,12 @@ def new_accessor(random_bytes: Callable[[int], bytes]) -> str:
     return _base64url(random_bytes(ACCESSOR_BYTES))
 
 
-async def upheld(view: StorageView, entry: TokenEntry, now: datetime, mounted: Container[str] = ()) -> bool:
+async def is_valid(view: StorageView, entry: TokenEntry, now: datetime, mounted: Container[str] = ()) -> bool:
     """Return whether a token and all its ancestors exist, have not expired, and come from enabled auth methods."""
-    return await end_of(view, entry, mounted) > now
+    return await effective_expiration(view, entry, mounted) > now
 
 
-async def end_of(view: StorageView, entry: TokenEntry, mounted: Container[str]) -> datetime:
+async def effective_expiration(view: StorageView, entry: TokenEntry, mounted: Container[str]) -> datetime:
     """Return the earliest expiration of a token and its ancestors; LONG_AGO if an ancestor or its auth method is gone.
 
     The reads become preconditions, so a write conflicts with the revocation of any ancestor.
@@ -323,7 +329,7 @@ async def end_of(view: StorageView, entry: TokenEntry, mounted: Container[str]) 
     return LONG_AGO
 
 
-def from_bound(entry: TokenEntry, remote_address: str) -> bool:
+def address_allowed(entry: TokenEntry, remote_address: str) -> bool:
     """Return whether a token may be used from an address."""
     return contained(remote_address, entry.bound_cidrs)
 

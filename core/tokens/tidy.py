@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from datetime import datetime
 
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.plugin import StorageView
 from holdfast.core.tokens import store
-from holdfast.core.tokens.store import Known
+from holdfast.core.tokens.store import AuthenticatedToken
 
 PAGE = 200
 """The number of tokens examined per request."""
@@ -30,9 +30,9 @@ async def sweep(view: StorageView, hashes: Sequence[str], now: datetime, *, moun
     """Delete the invalid tokens among `hashes` and return their hashes."""
     removed = []
     for index, name in enumerate(hashes, 1):
-        await make_way(index)
+        await throttle(index)
         entry = await store.entry_at(view, name)
-        if entry is not None and not await store.upheld(view, entry, now, mounted):
-            await store.revoke(view, Known(name, entry))
+        if entry is not None and not await store.is_valid(view, entry, now, mounted):
+            await store.revoke(view, AuthenticatedToken(name, entry))
             removed.append(name)
     return removed

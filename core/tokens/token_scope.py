@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holdfast.core.identity import given_by
+from holdfast.core.identity import cached_policies_of
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.tokens.entries import TokenEntry
@@ -11,13 +11,13 @@ from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 
-def here(ctx: HandlerContext, tree: StorageView) -> StorageView:
+def request_store(ctx: HandlerContext, tree: StorageView) -> StorageView:
     """Return the token store of the request's namespace. tree: the view of a path that declares `tree`."""
     assert isinstance(tree, Transaction)
     return tree.view(tokens_prefix(ctx.scope))
 
 
-def callers(ctx: HandlerContext, tree: StorageView) -> StorageView:
+def caller_store(ctx: HandlerContext, tree: StorageView) -> StorageView:
     """Return the token store of the calling token's namespace."""
     assert isinstance(tree, Transaction)
     return tree.view(tokens_prefix(ctx.caller.scope))
@@ -29,7 +29,7 @@ async def entity_of(scope: Scope, tree: StorageView, entry: TokenEntry) -> tuple
     if not entry.entity_id:
         return "", ()
     try:
-        identity = await given_by(tree, scope, entry.entity_id)
+        identity = await cached_policies_of(tree, scope, entry.entity_id)
     except PermissionDenied:
         return entry.entity_id, ()
     return identity.entity_id, identity.policies

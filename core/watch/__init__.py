@@ -1,6 +1,6 @@
 """Watches: streams that notify clients of changes to the secrets that they may read. See `core/DESIGN.md`."""
 
-from holdfast.core.watch.messages import Changed, Heartbeat, Message, Resynchronize, Standing
+from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access, Subject
 from holdfast.core.watch.watch import Watch
 from holdfast.core.watch.watches import WATCHED_MAX, Watches
@@ -9,10 +9,10 @@ __all__ = [
     "WATCHED_MAX",
     "Access",
     "Changed",
+    "Established",
     "Heartbeat",
     "Message",
     "Resynchronize",
-    "Standing",
     "Subject",
     "Watch",
     "Watches",

@@ -11,7 +11,7 @@ from holdfast.storage.keys import segment_at
 
 
 @dataclass
-class Place:
+class WatchTarget:
     """A watched record or folder, and its watches."""
 
     key: bytes
@@ -24,8 +24,8 @@ class WatchIndex:
     """Indexes watches by their targets and by the records on which their authorization depends."""
 
     def __init__(self) -> None:
-        self._records: dict[bytes, Place] = {}
-        self._folders: dict[bytes, Place] = {}
+        self._records: dict[bytes, WatchTarget] = {}
+        self._folders: dict[bytes, WatchTarget] = {}
         self._deciding: dict[bytes, dict[Watch, None]] = {}
         self._keys: dict[Watch, tuple[frozenset[bytes], frozenset[bytes], frozenset[bytes]]] = {}
 
@@ -38,7 +38,7 @@ class WatchIndex:
         self.remove(watch)
         for key, access in accesses:
             places = self._folders if access.folder else self._records
-            places.setdefault(key, Place(key, access.view_prefix, access.path)).watches[watch] = None
+            places.setdefault(key, WatchTarget(key, access.view_prefix, access.path)).watches[watch] = None
         records = frozenset(key for key, access in accesses if not access.folder)
         folders = frozenset(key for key, access in accesses if access.folder)
         deciding = frozenset(key for _, access in accesses for key in access.decided_by)
@@ -64,7 +64,7 @@ class WatchIndex:
         """Return the watches whose authorization depends on a record."""
         return tuple(self._deciding.get(key, ()))
 
-    def places(self, key: bytes) -> Sequence[Place]:
+    def places(self, key: bytes) -> Sequence[WatchTarget]:
         """Return the watched targets that a change to a record affects: the record and its parent folders."""
         record = self._records.get(key)
         targets = [] if record is None else [record]

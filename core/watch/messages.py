@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 
-class Standing(msgspec.Struct, frozen=True):
+class Established(msgspec.Struct, frozen=True):
     """The first message: the watch is established, and all changes after `revision` will be reported."""
 
     revision: int
@@ -40,4 +40,4 @@ class Resynchronize(msgspec.Struct, frozen=True):
     revision: int
 
 
-Message = Standing | Changed | Heartbeat | Resynchronize
+Message = Established | Changed | Heartbeat | Resynchronize

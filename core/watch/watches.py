@@ -20,8 +20,8 @@ from holdfast.cluster import beat
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Consistency, Request
-from holdfast.core.watch.index import Place, WatchIndex
-from holdfast.core.watch.messages import Changed, Heartbeat, Resynchronize, Standing
+from holdfast.core.watch.index import WatchIndex, WatchTarget
+from holdfast.core.watch.messages import Changed, Established, Heartbeat, Resynchronize
 from holdfast.core.watch.subject import Access, Subject
 from holdfast.core.watch.watch import Watch
 from holdfast.proto.errors import Conflict, Fatal, HoldfastError, Overloaded, Unavailable
@@ -202,7 +202,7 @@ class Watches:
         targets_changed = self._index.put(watch, [(self._key(barrier, access), access) for access in accesses])
         revision = self._applied_to
         if not watch.accesses:
-            watch.put(Standing(since or revision))
+            watch.put(Established(since or revision))
         elif targets_changed:
             watch.put(Resynchronize(revision))
         ends = [access.ends.timestamp() for access in accesses]
@@ -328,7 +328,7 @@ class Watches:
         now = self._runtime.now()
         return await self._subject.describe(view, path, None if changed is None else changed_below, now)
 
-    def _path(self, place: Place, key: bytes) -> str:
+    def _path(self, place: WatchTarget, key: bytes) -> str:
         """Return the logical path of a record at or below a watched target."""
         barrier, names = self._barrier(), [place.path] if place.path else []
         end = len(place.key)

@@ -8,8 +8,8 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.policy.approvals import waiting_in
-from holdfast.core.tokens import Known, by_token, named, tokens_prefix
+from holdfast.core.policy.approvals import load_pending_request
+from holdfast.core.tokens import AuthenticatedToken, by_accessor, by_token, tokens_prefix
 from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -73,13 +73,13 @@ async def _wrap(ctx: HandlerContext, tree: StorageView) -> Response:  # noqa: AR
 
 async def _unwrap(ctx: HandlerContext, tree: StorageView) -> Response:
     txn, token, wrapped = await _load_wrapped(ctx, tree)
-    if wrapped.waiting and not (waiting := await waiting_in(txn, wrapped)).approved:
+    if wrapped.waiting and not (waiting := await load_pending_request(txn, wrapped)).approved:
         raise FailedPrecondition(
             "request needs further approval: give the accessor of the wrapping token to the approvers"
             " (sys/control-group/authorize)"
         )
-    await store.use_up(txn, token)
-    return Response(resume=waiting) if wrapped.waiting else await store.opened(wrapped)
+    await store.consume(txn, token)
+    return Response(resume=waiting) if wrapped.waiting else await store.decode_response(wrapped)
 
 
 async def _rewrap(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -88,7 +88,7 @@ async def _rewrap(ctx: HandlerContext, tree: StorageView) -> Response:
         raise FailedPrecondition(
             "a request that awaits approval cannot be rewrapped, because that would extend its TTL"
         )
-    await store.use_up(txn, token)
+    await store.consume(txn, token)
     return await store.rewrap(txn, wrapped, scope=token.scope, now=ctx.now, random_bytes=ctx.random_bytes)
 
 
@@ -99,7 +99,7 @@ async def _lookup(ctx: HandlerContext, tree: StorageView) -> Response:
     )
 
 
-async def _load_wrapped(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, Known, Wrapped]:
+async def _load_wrapped(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, AuthenticatedToken, Wrapped]:
     """Return the request's wrapping token and the record stored under it.
 
     Raises the same InvalidArgument whether the token never existed, has expired or was used.
@@ -116,7 +116,7 @@ async def _load_wrapped(ctx: HandlerContext, tree: StorageView) -> tuple[Transac
     return tree, token, wrapped
 
 
-async def _wrapping_token(ctx: HandlerContext, txn: Transaction) -> Known | None:
+async def _wrapping_token(ctx: HandlerContext, txn: Transaction) -> AuthenticatedToken | None:
     supplied = ctx.data["token"]
     if supplied:
         namespaces = await stored_namespaces(txn)
@@ -126,5 +126,5 @@ async def _wrapping_token(ctx: HandlerContext, txn: Transaction) -> Known | None
             namespaces.check_open(scope)  # may differ from the request's namespace
     else:
         scope = ctx.caller.scope
-        token = await named(txn.view(tokens_prefix(scope)), ctx.caller.accessor, now=ctx.now)
-    return None if token is None else Known(token.hash, token.entry, scope)
+        token = await by_accessor(txn.view(tokens_prefix(scope)), ctx.caller.accessor, now=ctx.now)
+    return None if token is None else AuthenticatedToken(token.hash, token.entry, scope)

@@ -19,7 +19,7 @@ from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import WRAPPING_POLICY
 from holdfast.core.request import Response
-from holdfast.core.tokens import Known, TokenEntry, by_token, tokens_prefix
+from holdfast.core.tokens import AuthenticatedToken, TokenEntry, by_token, tokens_prefix
 from holdfast.core.tokens.store import revoke
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -75,43 +75,43 @@ async def wrap(
     accessor = str(source_accessor or "")
     encoded = await response_codec.encode_async(response)
     wrapped = Wrapped(answer=encoded, path=path, created=now, ttl_s=ttl_s, wrapped_accessor=accessor)
-    return await keep(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
+    return await store_under_new_token(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
 
 
 async def rewrap(
     txn: Transaction, wrapped: Wrapped, *, scope: Scope, now: datetime, random_bytes: Callable[[int], bytes]
 ) -> Response:
     """Store a wrapped response under a new token, with its original TTL."""
-    return await keep(
+    return await store_under_new_token(
         txn, msgspec.structs.replace(wrapped, created=now), scope=scope, now=now, random_bytes=random_bytes
     )
 
 
-async def find(txn: Transaction, token: Known) -> Wrapped | None:
+async def find(txn: Transaction, token: AuthenticatedToken) -> Wrapped | None:
     """Return the record under a token, or None if it is not an unused wrapping token."""
     return decode_record(await _view(txn, token.scope).get(token.hash), Wrapped, "a wrapped response's record")
 
 
-def put(txn: Transaction, token: Known, wrapped: Wrapped) -> None:
+def put(txn: Transaction, token: AuthenticatedToken, wrapped: Wrapped) -> None:
     """Store the record under a wrapping token."""
     _view(txn, token.scope).put(token.hash, msgspec.msgpack.encode(wrapped))
 
 
-async def use_up(txn: Transaction, token: Known) -> None:
+async def consume(txn: Transaction, token: AuthenticatedToken) -> None:
     """Revoke a wrapping token and delete its record."""
     _view(txn, token.scope).delete(token.hash)
     await revoke(txn.view(tokens_prefix(token.scope)), token)
 
 
-async def opened(wrapped: Wrapped) -> Response:
+async def decode_response(wrapped: Wrapped) -> Response:
     """Decode the wrapped response. Raises Corruption."""
     try:
         return await response_codec.decode_async(wrapped.answer)
-    except response_codec.UnknownForm:
+    except response_codec.UnknownFormat:
         raise Corruption("a wrapped response cannot be decoded: restore this node from its peers") from None
 
 
-async def keep(
+async def store_under_new_token(
     txn: Transaction, wrapped: Wrapped, *, scope: Scope, now: datetime, random_bytes: Callable[[int], bytes]
 ) -> Response:
     """Store a record under a new wrapping token.
@@ -132,7 +132,7 @@ async def keep(
     token = await tokens.create(view, entry, random_bytes, scope)
     known = await by_token(view, token, now=now)
     assert known is not None, "the token was created in this transaction"
-    put(txn, Known(known.hash, known.entry, scope), wrapped)
+    put(txn, AuthenticatedToken(known.hash, known.entry, scope), wrapped)
     info: dict[str, Any] = {
         "token": token,
         "accessor": entry.accessor,

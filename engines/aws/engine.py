@@ -216,7 +216,7 @@ class AwsEngine:
         root = await find(view, f"{CONFIG}/{ROOT}", Root) or Root()
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
-        facts = usernames.Facts(
+        facts = usernames.TemplateData(
             ctx.caller.display_name or "token",
             name,
             ctx.now,
@@ -225,8 +225,8 @@ class AwsEngine:
         )
         template = root.username_template or TEMPLATE
         if kind != USER:
-            return self._token(ctx, root, role, kind, usernames.made(template, facts))
-        user = usernames.made(template, facts, length_max=64)
+            return self._token(ctx, root, role, kind, usernames.generate(template, facts))
+        user = usernames.generate(template, facts, length_max=64)
 
         async def make(context: ActContext) -> Mapping[str, Any]:
             key = await self._threads(self._cloud.make_user, root, role, user, name, context.until)

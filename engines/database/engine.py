@@ -236,8 +236,8 @@ class DatabaseEngine:
         if not role.creation_statements:
             raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
         template = config.username_template or (await self._connections.driver(config.plugin_name)).username_template
-        facts = usernames.Facts(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        name, password = usernames.made(template, facts), await new_password(ctx, config)
+        facts = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
+        name, password = usernames.generate(template, facts), await new_password(ctx, config)
 
         async def make(context: ActContext) -> None:
             ends = context.lease_ends or ctx.now

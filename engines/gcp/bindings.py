@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from holdfast.common.hcl import Body, Misplaced, parse, plain, refuse
+from holdfast.common.hcl import Body, HclError, parse, plain, refuse
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.http_json import quoted
 from holdfast.proto.errors import InvalidArgument
@@ -112,7 +112,7 @@ class BindingsText(Text):
         text = plain(super().read(value, name))
         try:
             read(text)
-        except Misplaced as misplaced:
+        except HclError as misplaced:
             raise InvalidArgument(f"{name}: {misplaced.located(text).message}", field=name) from None
         except (InvalidArgument, TypeError):
             raise InvalidArgument(f"{name} cannot be parsed", field=name) from None

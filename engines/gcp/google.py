@@ -19,7 +19,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
-from holdfast.core.plugin.helpers.http_json import Answer, Refused, Server, quoted
+from holdfast.core.plugin.helpers.http_json import JsonResponse, RequestRejected, Server, quoted
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.keys import Credentials, fingerprint, grant, project_of
 from holdfast.proto.errors import Unavailable
@@ -132,7 +132,7 @@ class Google:
             if key.get("publicKeyData") and fingerprint(b64decode(key["publicKeyData"]).decode()) == public:
                 ask("DELETE", path, taken=(404,))
 
-    def _service(self, asker: Asker, service: str, until: Deadline) -> Callable[..., Answer]:
+    def _service(self, asker: Asker, service: str, until: Deadline) -> Callable[..., JsonResponse]:
         """Asks a service with a token of the engine's."""
         token = self.access_token(asker.credentials, EVERYTHING, asker.now, until)["access_token"]
         server = Server(
@@ -151,7 +151,7 @@ def _patiently(until: Deadline, ask: Callable[[], T]) -> T:
     for _ in range(_ATTEMPTS - 1):
         try:
             return ask()
-        except Refused as refused:
+        except RequestRejected as refused:
             if refused.status not in (400, 404) or until.remaining_s() < 2 * _PAUSE_S:
                 raise
             time.sleep(_PAUSE_S)

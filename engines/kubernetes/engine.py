@@ -297,8 +297,8 @@ class KubernetesEngine:
         if role.service_account_name:
             return Account(namespace=namespace, name=role.service_account_name)
         role_name = ctx.fields["name"]
-        facts = usernames.Facts(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        made = usernames.made(role.name_template or TEMPLATE, facts, length_max=63)
+        facts = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
+        made = usernames.generate(role.name_template or TEMPLATE, facts, length_max=63)
         name = re.sub("[^a-z0-9.-]", "-", made.lower()).strip(".-")
         rules = tuple(rules_of(role.generated_role_rules)) if role.generated_role_rules else ()
         return Account(

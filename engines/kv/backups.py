@@ -7,7 +7,12 @@ import base64
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
-from holdfast.core.plugin.helpers.crypto.encrypted_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
+from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
+    BACKUP_BYTES_MAX,
+    check_may_create,
+    decrypt_backup,
+    encrypt_backup,
+)
 from holdfast.engines.kv.details import all_details
 from holdfast.engines.kv.records import DELETED, body_of, load_to_change, not_found, remove, secret_of
 from holdfast.engines.kv.secret import Secret
@@ -44,13 +49,13 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     policy = await view.get(f"policy/{secret.id}") if secret.guarded else None
     held = _Backup(path=ctx.fields["path"], secret=secret.encode(), data=kept, policy=policy or b"")
     content = msgspec.msgpack.encode(held)
-    backup = await sealed(ctx, view, _SEALED_UNDER, _KIND, content)
+    backup = await encrypt_backup(ctx, view, _SEALED_UNDER, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     """Make the secret anew, at its path and with the ids of its versions."""
-    content = await opened(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
+    content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
     try:
         found = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:

@@ -224,8 +224,8 @@ class LdapEngine:
         role_name = ctx.fields["name"]
         role = await self._roles.existing(ctx, view)
         config = await load_config(view)
-        facts = usernames.Facts(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        name = usernames.made(role.username_template or TEMPLATE, facts)
+        facts = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
+        name = usernames.generate(role.username_template or TEMPLATE, facts)
         password = await new_password(ctx, config)
 
         def steps(text: str, member: str, ends: datetime) -> tuple[ldif.Step, ...]:
@@ -280,7 +280,7 @@ def _remove(directory: Directory, config: Config, steps: Sequence[ldif.Step], un
     directory.run(config, steps, until, undoing=True)
 
 
-def _facts(ctx: HandlerContext, role: str, name: str, password: str, ends: datetime) -> usernames.Facts:
+def _facts(ctx: HandlerContext, role: str, name: str, password: str, ends: datetime) -> usernames.TemplateData:
     """What an LDIF may use. All but the password can stand in a DN as it is."""
     more = {
         "Username": name,
@@ -291,4 +291,4 @@ def _facts(ctx: HandlerContext, role: str, name: str, password: str, ends: datet
         "ExpirationTimeSeconds": str(int(ends.timestamp())),
     }
     who = usernames.plain(ctx.caller.display_name or "token")
-    return usernames.Facts(who, usernames.plain(role), ctx.now, ctx.random_bytes, more)
+    return usernames.TemplateData(who, usernames.plain(role), ctx.now, ctx.random_bytes, more)

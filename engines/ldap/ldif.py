@@ -79,7 +79,7 @@ def decoded(text: str) -> str:
         return text
 
 
-def filled(entries: Sequence[Entry], facts: usernames.Facts, member: str) -> tuple[Step, ...]:
+def filled(entries: Sequence[Entry], facts: usernames.TemplateData, member: str) -> tuple[Step, ...]:
     """What is to be done. Raises InvalidArgument. No DN may have the password in it, which would need escaping there,
     and be seen by everybody; nor what is another each time, since nobody would find the entry again."""
 
@@ -89,7 +89,7 @@ def filled(entries: Sequence[Entry], facts: usernames.Facts, member: str) -> tup
     lasting = {name: fact for name, fact in facts.more.items() if name != PASSWORD and not name.startswith(EXPIRATION)}
     for_dn = replace(facts, more=lasting, random_bytes=refuse_random)
 
-    def value(of: Value, facts: usernames.Facts = facts) -> bytes:
+    def value(of: Value, facts: usernames.TemplateData = facts) -> bytes:
         text = usernames.filled(of.template, facts)
         try:
             return base64.b64decode(text, validate=True) if of.encoded else text.encode()

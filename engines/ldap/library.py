@@ -27,7 +27,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.acting import LATE_S, ActContext, Threads
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.helpers.credentials.managed_accounts import leave, manage
+from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
 from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
@@ -136,7 +136,7 @@ class Libraries(Folder[Library]):
                 raise FailedPrecondition(
                     "an account is checked out: check it in first at library/manage/<name>/check-in"
                 )
-            leave(view, account.casefold())
+            release(view, account.casefold())
 
     async def status(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Which accounts are there, and who has the others."""

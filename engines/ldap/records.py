@@ -19,7 +19,7 @@ import msgspec
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.helpers.credentials.usernames import random_text
-from holdfast.core.plugin.helpers.ldap import Place
+from holdfast.core.plugin.helpers.ldap import LdapEndpoint
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition
@@ -31,7 +31,7 @@ CONFIG, ROOT, ROLES, STATIC, LIBRARY, LENT = (
 PASSWORD_LENGTH = 64
 
 
-class Config(Place, frozen=True, kw_only=True):
+class Config(LdapEndpoint, frozen=True, kw_only=True):
     """Members as Vault's. password: that of binddn. next_password: what it is being changed to, or empty."""
 
     format: int = 1

@@ -202,8 +202,8 @@ class RabbitmqEngine:
         role = await _ROLES.load(ctx, view)
         connection = await _connection(view)
         lease = await find(view, LEASE, Lease) or Lease(ttl=0, max_ttl=0)
-        facts = usernames.Facts(ctx.caller.display_name or "token", name, ctx.now, ctx.random_bytes)
-        user = usernames.made(connection.username_template or TEMPLATE, facts)
+        facts = usernames.TemplateData(ctx.caller.display_name or "token", name, ctx.now, ctx.random_bytes)
+        user = usernames.generate(connection.username_template or TEMPLATE, facts)
         password = (
             await ctx.make_password(connection.password_policy)
             if connection.password_policy

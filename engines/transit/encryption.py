@@ -15,9 +15,9 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import PADDINGS, Cipher, cipher
 from holdfast.engines.transit.hsm_cipher import HsmCipher
+from holdfast.engines.transit.key_creation import make
 from holdfast.engines.transit.key_types import DEFAULT, TYPES
 from holdfast.engines.transit.keyring import Key
-from holdfast.engines.transit.making import make
 from holdfast.proto.errors import InvalidArgument
 
 DATA_BYTES_MAX = 768 * 1024

@@ -30,8 +30,8 @@ from holdfast.engines.transit import (
     transfer,
     versions,
 )
+from holdfast.engines.transit.key_creation import rotate
 from holdfast.engines.transit.keyring import Key
-from holdfast.engines.transit.making import rotate
 from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
 
 ROTATIONS = 20

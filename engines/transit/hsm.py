@@ -16,10 +16,10 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
     LEFTOVER,
     TAKEN_S,
     Hsm,
-    check_there,
     label_of,
-    leave,
+    mark_for_destruction,
     public_of_new,
+    require_hsm,
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -50,12 +50,12 @@ async def make(
     (`key_types`), and put there instead."""
     if kind.name not in _TYPES:
         raise InvalidArgument(f"a key in the HSM must have one of the types {', '.join(_TYPES)}", field="type")
-    check_there(hsm)
+    require_hsm(hsm)
     name, which = ctx.fields["name"], ctx.random_bytes(ID_BYTES)
     key_id = before.id if before else ctx.random_bytes(ID_BYTES).hex()
     label, made, told = label_of(key_id), list[Version](), dict[str, Any]()
     leftover = label if before is None else f"{label}:{which.hex()}"
-    leave(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
+    mark_for_destruction(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
 
     async def do(_: ActContext) -> Mapping[str, Any]:
         if private:
@@ -93,7 +93,7 @@ async def rotate(
     leftover = f"{label}:{which.hex()}"
     if not which or await view.get(f"{LEFTOVER}/{leftover}") is None:
         planned[label] = which = context.random_bytes(ID_BYTES)
-        leave(view, f"{label}:{which.hex()}", int(context.now.timestamp()) + TAKEN_S)
+        mark_for_destruction(view, f"{label}:{which.hex()}", int(context.now.timestamp()) + TAKEN_S)
         return
     version = await _generated(hsm, label, which, key.kind, context.now)
     view.delete(f"{LEFTOVER}/{leftover}")

@@ -52,7 +52,7 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     found = {"id": id_of(key, number), "version": number}
     if operation == VERIFY:
         public = key.versions[number].public
-        valid = jose.is_genuine(public, data["value"], data["signature"], data["algorithm"])
+        valid = jose.verify(public, data["value"], data["signature"], data["algorithm"])
         return Response(data=found | {"valid": valid})
     return Response(data=found | {name: _text(one) for name, one in (await _done(hsm, ctx, view, key, number)).items()})
 
@@ -69,8 +69,8 @@ async def _check_may_decrypt(ctx: HandlerContext, key: Key, number: int) -> None
 
 async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, number: int) -> dict[str, bytes]:
     operation, algorithm, value = ctx.fields["operation"], ctx.data["algorithm"], ctx.data["value"]
-    if algorithm in jose.RSA_SEALS and operation in (ENCRYPT, WRAP):
-        return {"value": jose.sealed(key.versions[number].public, value, algorithm)}
+    if algorithm in jose.RSA_ENCRYPTION_ALGORITHMS and operation in (ENCRYPT, WRAP):
+        return {"value": jose.encrypt(key.versions[number].public, value, algorithm)}
     if key.versions[number].hsm:
         return await _done_by_hsm(hsm, ctx, key, number)
     secret = (await store.material(view, key, number)).key
@@ -78,9 +78,9 @@ async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, numb
         raise FailedPrecondition("this version can neither decrypt nor sign: only its public key was imported")
     if operation == SIGN:
         given = secret, value, algorithm
-        return {"value": await ctx.compute(jose.signed, *given) if key.kind.is_costly else jose.signed(*given)}
-    if algorithm in jose.RSA_SEALS:
-        return {"value": await ctx.compute(jose.opened, secret, value, algorithm)}
+        return {"value": await ctx.compute(jose.sign, *given) if key.kind.is_costly else jose.sign(*given)}
+    if algorithm in jose.RSA_ENCRYPTION_ALGORITHMS:
+        return {"value": await ctx.compute(jose.decrypt, secret, value, algorithm)}
     if operation in (WRAP, UNWRAP):
         return {"value": _wrapped(secret, value) if operation == WRAP else _unwrapped(secret, value)}
     if "CBC" in algorithm:
@@ -121,7 +121,7 @@ def _unwrapped(secret: bytes, value: bytes) -> bytes:
     try:
         return keywrap.aes_key_unwrap(secret, value)
     except keywrap.InvalidUnwrap:
-        raise jose.does_not_open() from None
+        raise jose.decryption_failed() from None
 
 
 def _encrypted(
@@ -140,7 +140,7 @@ def _decrypted(secret: bytes, value: bytes, data: Mapping[str, Any]) -> bytes:
     try:
         return AESGCM(secret).decrypt(iv, value + tag, data["aad"])
     except InvalidTag:
-        raise jose.does_not_open() from None
+        raise jose.decryption_failed() from None
 
 
 def _cbc_iv(ctx: HandlerContext, value: bytes) -> bytes:
@@ -168,7 +168,7 @@ def _by_cbc(secret: bytes, value: bytes, iv: bytes, algorithm: str, *, encrypts:
     try:
         return unpadder.update(opened) + unpadder.finalize() if unpadder else opened
     except ValueError:
-        raise jose.does_not_open() from None
+        raise jose.decryption_failed() from None
 
 
 def _iv_and_tag(data: Mapping[str, Any]) -> tuple[bytes, bytes]:

@@ -13,6 +13,7 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import signing_seed
 from holdfast.engines.transit.encryption import CONTEXT
+from holdfast.engines.transit.key_creation import make, rotate
 from holdfast.engines.transit.key_types import (
     DEFAULT,
     HMAC_BYTES_MAX,
@@ -24,7 +25,6 @@ from holdfast.engines.transit.key_types import (
     type_of,
 )
 from holdfast.engines.transit.keyring import Key, Moment, Version, check_period
-from holdfast.engines.transit.making import make, rotate
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 VERSIONS_GOOD = 1000

@@ -7,10 +7,15 @@ import base64
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
-from holdfast.core.plugin.helpers.crypto.encrypted_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
+from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
+    BACKUP_BYTES_MAX,
+    check_may_create,
+    decrypt_backup,
+    encrypt_backup,
+)
 from holdfast.engines.transit import store
+from holdfast.engines.transit.key_creation import check_restorable
 from holdfast.engines.transit.keyring import Key, Material
-from holdfast.engines.transit.making import check_restorable
 from holdfast.engines.transit.recovery import check_free, described
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
@@ -38,13 +43,13 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
         raise NotFound("no key with this name exists")
     secrets = {number: await store.material(view, key, number) for number in key.versions}
     content = msgspec.msgpack.encode(_Backup(name=name, key=key, secrets=secrets))
-    backup = await sealed(ctx, view, _SEALED_UNDER, _KIND, content)
+    backup = await encrypt_backup(ctx, view, _SEALED_UNDER, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     """Make the key anew, under its name and with the ids of its versions."""
-    content = await opened(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
+    content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
     try:
         found = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:

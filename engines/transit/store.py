@@ -20,7 +20,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, StorageView
-from holdfast.core.plugin.helpers.crypto.hsm import label_of, leave
+from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
 
@@ -106,7 +106,7 @@ def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: 
         assert before is not None, "it has versions"
         view.delete(f"material/{before.id}/{version}")
         if which := before.versions[version].hsm:
-            leave(view, f"{label_of(before.id)}:{which.hex()}")
+            mark_for_destruction(view, f"{label_of(before.id)}:{which.hex()}")
     for version, secret in secrets.items():
         view.put(f"material/{after.id}/{version}", msgspec.msgpack.encode(secret))
     _schedule(view, name, before, after)
@@ -129,7 +129,7 @@ def remove_material(view: StorageView, key: Key) -> None:
     for version in key.versions:
         view.delete(f"material/{key.id}/{version}")
     if key.in_hsm:
-        leave(view, label_of(key.id))
+        mark_for_destruction(view, label_of(key.id))
 
 
 async def upsert_disabled(view: StorageView) -> bool:

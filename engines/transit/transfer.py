@@ -19,6 +19,7 @@ from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.engines.transit import backup, store
 from holdfast.engines.transit.encryption import CONTEXT
 from holdfast.engines.transit.hsm import make as make_in_hsm
+from holdfast.engines.transit.key_creation import check_restorable, imported_version, new_id
 from holdfast.engines.transit.key_types import (
     DEFAULT,
     TYPES,
@@ -34,7 +35,6 @@ from holdfast.engines.transit.key_types import (
 )
 from holdfast.engines.transit.keyring import Key, Material, Moment, Version, check_period
 from holdfast.engines.transit.keys import AUTO_ROTATE, BACKUP, DERIVED, EXPORTABLE, PARAMETER_SET, TYPE
-from holdfast.engines.transit.making import check_restorable, imported_version, new_id
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 _WRAPPING_TYPE = TYPES["rsa-4096"]

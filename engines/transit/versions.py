@@ -12,10 +12,10 @@ from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import PAGING, Limit, names_in, paced
 from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import make as make_in_hsm
+from holdfast.engines.transit.key_creation import imported_version, make, new_id, rotate
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.engines.transit.keys import TYPE
-from holdfast.engines.transit.making import imported_version, make, new_id, rotate
 from holdfast.engines.transit.recovery import check_free, described
 from holdfast.engines.transit.showing import number_of
 from holdfast.proto.errors import InvalidArgument, NotFound

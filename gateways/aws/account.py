@@ -11,11 +11,11 @@ import msgspec
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.engines.kv.versions import suffix_of
-from holdfast.gateways.aws.names import AwsPlaces, name_of, path_of, without_suffix
-from holdfast.gateways.aws.refusals import INVALID_PARAMETER, refused
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
+from holdfast.gateways.aws.names import AwsConfig, name_of, path_of, without_suffix
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, data_of, request_of
-from holdfast.gateways.common.validation import misfit
+from holdfast.gateways.common.validation import describe_validation_error
 from holdfast.proto.errors import NotFound
 
 T = TypeVar("T")
@@ -28,7 +28,7 @@ _BOM = b"\xef\xbb\xbf"
 class Account:
     """The context of one request. handle: `Core.handle`. body, now: the request's body and time."""
 
-    def __init__(self, handle: Handle, call: Call, places: AwsPlaces, body: bytes, now: datetime) -> None:
+    def __init__(self, handle: Handle, call: Call, places: AwsConfig, body: bytes, now: datetime) -> None:
         self._handle = handle
         self._call = call
         self._body = body
@@ -46,9 +46,9 @@ class Account:
         try:
             return msgspec.json.decode(self._body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:
-            raise refused(INVALID_PARAMETER, f"invalid request: {misfit(error)}") from None
+            raise aws_error(INVALID_PARAMETER, f"invalid request: {describe_validation_error(error)}") from None
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            raise refused("SerializationException", "the request must be a JSON object in UTF-8") from None
+            raise aws_error("SerializationException", "the request must be a JSON object in UTF-8") from None
 
     async def ask(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request for a path in the mount, omitting parameters that are None. Raises as `Core.handle`."""

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import msgspec
 
-from holdfast.gateways.aws.refusals import INVALID_PARAMETER, refused
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
 
 VALUE_BYTES_MAX = 65_536
 
@@ -54,21 +54,21 @@ class Value(Form, frozen=True, kw_only=True):
     def given(self) -> bool:
         """Whether the request has a value. Raises InvalidArgument if it has both kinds."""
         if self.secret_string is not None and self.secret_binary is not None:
-            raise refused(INVALID_PARAMETER, "send either SecretString or SecretBinary, not both")
+            raise aws_error(INVALID_PARAMETER, "send either SecretString or SecretBinary, not both")
         return self.secret_string is not None or self.secret_binary is not None
 
     def checked(self) -> None:
         """Raise InvalidArgument if the value is too large."""
         size = len(self.secret_binary or (self.secret_string or "").encode())
         if size > VALUE_BYTES_MAX:
-            raise refused(INVALID_PARAMETER, f"the value has {size} bytes: at most {VALUE_BYTES_MAX} are allowed")
+            raise aws_error(INVALID_PARAMETER, f"the value has {size} bytes: at most {VALUE_BYTES_MAX} are allowed")
 
 
 def tags_of(tags: tuple[Tag, ...]) -> dict[str, str]:
     """Return the tags by key. Raises InvalidArgument for duplicate keys and for the reserved prefix "aws:"."""
     found = {tag.key: tag.value for tag in tags}
     if len(found) != len(tags):
-        raise refused(INVALID_PARAMETER, "Tags contains a duplicate key")
+        raise aws_error(INVALID_PARAMETER, "Tags contains a duplicate key")
     if any(key.lower().startswith("aws:") for key in found):
-        raise refused(INVALID_PARAMETER, 'tag keys must not begin with "aws:"')
+        raise aws_error(INVALID_PARAMETER, 'tag keys must not begin with "aws:"')
     return found

@@ -23,12 +23,12 @@ from holdfast.core.tokens.access_keys import Signer
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.aws import lists, passwords, policies, replication, rotation, secrets
 from holdfast.gateways.aws.account import Account, Handle
-from holdfast.gateways.aws.answers import Answer
-from holdfast.gateways.aws.names import AwsPlaces
-from holdfast.gateways.aws.refusals import refusal, refused
-from holdfast.gateways.aws.signature import Signed, signed
-from holdfast.gateways.common.accesses import KeepsAccesses
-from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
+from holdfast.gateways.aws.errors import aws_error, error_response
+from holdfast.gateways.aws.names import AwsConfig
+from holdfast.gateways.aws.responses import AwsResponse
+from holdfast.gateways.aws.signature import Signature, parse_signature
+from holdfast.gateways.common.accesses import AccessTracker
+from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import Call, address_of, request_of, timeout_of, token_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
@@ -92,11 +92,11 @@ class AwsGateway:
         interceptor: Interceptor,
         handle: Handle,
         signer: Callable[[str, str], Awaitable[Signer | None]],
-        places: AwsPlaces,
+        places: AwsConfig,
         now: Callable[[], datetime],
     ) -> None:
         self._interceptor = interceptor
-        self._handle = Elections(KeepsAccesses(handle)).serve
+        self._handle = Elections(AccessTracker(handle)).serve
         self._bodies = BodyParser(handle)
         self._signer = signer
         self._places = places
@@ -119,13 +119,13 @@ class AwsGateway:
             )
 
         try:
-            body = await whole_body(receive, self._interceptor.intake)
+            body = await receive_body(receive, self._interceptor.intake)
             entry = _ENTRIES.get(_operation(scope), _UNKNOWN)
             answer = await self._interceptor.serve(entry, call_of, scope, self._serve_request, (scope, body))
             encoded = dumps(answer.body).encode()
             self._interceptor.outflow.check(len(encoded))
         except HoldfastError as error:
-            answer = refusal(error)
+            answer = error_response(error)
             encoded = dumps(answer.body).encode()
         headers = [
             (b"content-type", b"application/x-amz-json-1.1"),
@@ -138,7 +138,7 @@ class AwsGateway:
         start = {"type": "http.response.start", "status": answer.status, "headers": headers}
         await self._interceptor.outflow.send(send, len(encoded), start, {"type": "http.response.body", "body": encoded})
 
-    async def _serve_request(self, request: tuple[Scope, bytes], call: Call) -> Answer:
+    async def _serve_request(self, request: tuple[Scope, bytes], call: Call) -> AwsResponse:
         scope, body = request
         now = self._now()
         said = _signature_of(scope, body, now)
@@ -148,19 +148,21 @@ class AwsGateway:
             await self._record_failure(call)
             signer = await self._signer(said.key_id, token)  # this node has now caught up, so it knows new keys
             if signer is None:
-                raise refused("UnrecognizedClientException", "the access key does not exist or was revoked")
+                raise aws_error("UnrecognizedClientException", "the access key does not exist or was revoked")
             if not said.made_with(signer.secret):
-                raise refused("InvalidSignatureException", "the signature does not match: check the secret access key")
+                raise aws_error(
+                    "InvalidSignatureException", "the signature does not match: check the secret access key"
+                )
         call = msgspec.structs.replace(call, token=signer.token, namespace=signer.namespace)
         if is_large(body):  # a session token is its own signing secret, so the signature does not show that it is valid
             await self._bodies.authenticate(call, Operation.UPDATE, f"{self._places.secrets}/config")
         await self._renew(said.key_id, signer, call)
         serve = _OPERATIONS.get(_operation(scope))
         if serve is None:
-            raise refused(
+            raise aws_error(
                 "UnknownOperationException", "the operation is not supported: see docs/reference/aws-secrets-manager.md"
             )
-        return Answer(await serve(Account(self._handle, call, self._places, body, now)))
+        return AwsResponse(await serve(Account(self._handle, call, self._places, body, now)))
 
     async def _renew(self, key_id: str, signer: Signer, call: Call) -> None:
         """Renew the token of an access key that is in use, several times per period: AWS clients never renew."""
@@ -200,9 +202,9 @@ async def token_of_access_key(
     return key.token if key is not None and signature.made_with(key.secret) else ""
 
 
-def _signature_of(scope: Scope, body: bytes, now: datetime) -> Signed:
+def _signature_of(scope: Scope, body: bytes, now: datetime) -> Signature:
     path = scope["raw_path"].partition(b"?")[0]
-    return signed(scope["method"], path, scope["query_string"], scope["headers"], body, now)
+    return parse_signature(scope["method"], path, scope["query_string"], scope["headers"], body, now)
 
 
 def _request_id_of(scope: Scope) -> RequestId | None:

@@ -9,10 +9,10 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
-from holdfast.gateways.aws.answers import without_none
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error, code_of, message_of
 from holdfast.gateways.aws.forms import Form, NextToken, PageSize, SecretId
 from holdfast.gateways.aws.names import name_of
-from holdfast.gateways.aws.refusals import INVALID_PARAMETER, code_of, message_of, refused
+from holdfast.gateways.aws.responses import without_none
 from holdfast.gateways.aws.secrets import entry, page_after, stages_by_version, value_of
 from holdfast.gateways.common.validation import encode_page_token
 from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Unavailable
@@ -63,7 +63,7 @@ async def list_secrets(account: Account) -> dict[str, Any]:
     if known is not None:
         page, more = _sorted_page(known, asked.sort_by, after, limit, newest_first=asked.sort_order == "desc")
     elif after and not after.startswith(_AS_STORED):
-        raise refused(
+        raise aws_error(
             "InvalidNextTokenException",
             f"the number of secrets now exceeds {SORTED_MAX}: restart the list from its first page",
         )
@@ -81,7 +81,7 @@ async def batch_get(account: Account) -> dict[str, Any]:
     """BatchGetSecretValue."""
     asked = account.members(_Batch)
     if bool(asked.filters) == (asked.secret_id_list is not None):
-        raise refused(INVALID_PARAMETER, "send either SecretIdList or Filters, not both")
+        raise aws_error(INVALID_PARAMETER, "send either SecretIdList or Filters, not both")
     more = ""
     if asked.secret_id_list is None:
         page, more = await _page(account, asked.filters, page_after(asked.next_token), asked.max_results, deleted=False)

@@ -11,7 +11,7 @@ import re
 import msgspec
 
 from holdfast.engines.kv.versions import SUFFIX_CHARS, suffix_of
-from holdfast.gateways.aws.refusals import INVALID_PARAMETER, refused
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
 
 _NAME = re.compile(r"[A-Za-z0-9/_+=.@-]{1,512}")
 _REGION = re.compile(r"([a-z]+-)+[0-9]+")
@@ -19,7 +19,7 @@ _ACCOUNT = re.compile(r"[0-9]{12}")
 _ODD = frozenset(("", ".", ".."))
 
 
-class AwsPlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The `aws` section of node.yaml.
 
     secrets: the KV mount. keys: the transit mount that `KmsKeyId` refers to. region, account: used in ARNs.
@@ -52,7 +52,7 @@ class AwsPlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     def name_in(self, arn: str) -> str:
         """Return the last part of an ARN of this region and account: the name, usually with a suffix."""
         if not arn.startswith(self._arns):
-            raise refused(
+            raise aws_error(
                 "ResourceNotFoundException",
                 f"the ARN belongs to another service, region or account: this cluster's ARNs begin with {self._arns}",
             )
@@ -72,7 +72,7 @@ def without_suffix(name: str) -> tuple[str, str]:
 def check_name(name: str) -> str:
     """Validate the name of a new secret, and return it."""
     if not _NAME.fullmatch(name):
-        raise refused(INVALID_PARAMETER, "Name must have 1 to 512 letters, digits and characters from /_+=.@-")
+        raise aws_error(INVALID_PARAMETER, "Name must have 1 to 512 letters, digits and characters from /_+=.@-")
     return name
 
 

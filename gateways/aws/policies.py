@@ -8,9 +8,9 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
-from holdfast.gateways.aws.answers import without_none
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
 from holdfast.gateways.aws.forms import ById, Form, SecretId
-from holdfast.gateways.aws.refusals import INVALID_PARAMETER, refused
+from holdfast.gateways.aws.responses import without_none
 
 DEFAULT = "default"
 
@@ -72,6 +72,6 @@ async def validate(account: Account) -> dict[str, Any]:
 
 async def _resolve(account: Account, asked: _Named) -> tuple[str, dict[str, Any]]:
     if asked.policy_name != DEFAULT:
-        raise refused(INVALID_PARAMETER, "a secret has only one resource policy, whose PolicyName is default")
+        raise aws_error(INVALID_PARAMETER, "a secret has only one resource policy, whose PolicyName is default")
     path, found = await account.found(asked.secret_id, account.described)
     return path, {**account.shown(path, found), "PolicyName": DEFAULT}

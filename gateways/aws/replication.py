@@ -9,8 +9,8 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
+from holdfast.gateways.aws.errors import INVALID_REQUEST, aws_error
 from holdfast.gateways.aws.forms import ById, Form
-from holdfast.gateways.aws.refusals import INVALID_REQUEST, refused
 
 STATUS_PATH = "sys/replication/status"
 RECIPIENTS_PATH = "sys/replication/recipients"
@@ -50,7 +50,7 @@ async def remove(account: Account) -> dict[str, Any]:
     path, found = await account.found(asked.secret_id, account.described)
     gone = set(asked.remove_replica_regions)
     if not gone <= set(found["replicas"]):
-        raise refused(INVALID_REQUEST, "the secret has no replica in one of these regions")
+        raise aws_error(INVALID_REQUEST, "the secret has no replica in one of these regions")
     return await _changed(account, path, [one for one in found["replicas"] if one not in gone])
 
 
@@ -61,9 +61,9 @@ async def stop(account: Account) -> dict[str, Any]:
     path, found = await account.found(account.members(ById).secret_id, account.described)
     here = account.places.region
     if any(one.get("mode") == "secondary" for one in await _replication_status(account)):
-        raise refused(INVALID_REQUEST, "the cluster of this region is a secondary: promote the cluster first")
+        raise aws_error(INVALID_REQUEST, "the cluster of this region is a secondary: promote the cluster first")
     if here not in found["replicas"]:
-        raise refused(
+        raise aws_error(
             INVALID_REQUEST, "the secret is not a replica in this region: send the request to the replica's region"
         )
     given = {"replicas": [one for one in found["replicas"] if one != here], "exists": True, "details": True}
@@ -75,7 +75,7 @@ def regions_of(account: Account, replicas: tuple[Replica, ...]) -> list[str]:
     """Return the names of the regions. Raises InvalidArgument if they include this region."""
     names = [one.region for one in replicas]
     if account.places.region in names:
-        raise refused("InvalidParameterException", "a secret cannot be replicated to its own region")
+        raise aws_error("InvalidParameterException", "a secret cannot be replicated to its own region")
     return names
 
 

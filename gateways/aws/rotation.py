@@ -8,9 +8,9 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
-from holdfast.gateways.aws.answers import unix_time, without_none
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
 from holdfast.gateways.aws.forms import ById, Form, VersionId
-from holdfast.gateways.aws.refusals import INVALID_PARAMETER, refused
+from holdfast.gateways.aws.responses import unix_time, without_none
 
 
 class _Rules(Form, frozen=True, kw_only=True):
@@ -34,7 +34,7 @@ async def rotate(account: Account) -> dict[str, Any]:
     path, found = await account.found(asked.secret_id, account.described)
     rules, shown = asked.rotation_rules, account.shown(path, found)
     if rules.automatically_after_days and rules.schedule_expression:
-        raise refused(INVALID_PARAMETER, "send either AutomaticallyAfterDays or ScheduleExpression, not both")
+        raise aws_error(INVALID_PARAMETER, "send either AutomaticallyAfterDays or ScheduleExpression, not both")
     given = {
         "rotator": asked.rotation_lambda_arn or None,
         "after_days": rules.automatically_after_days,

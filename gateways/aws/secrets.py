@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
-from holdfast.gateways.aws.answers import unix_time, without_none
+from holdfast.gateways.aws.errors import DELETED, INVALID_PARAMETER, INVALID_REQUEST, SCHEDULED, aws_error
 from holdfast.gateways.aws.forms import (
     TAGS_MAX,
     ById,
@@ -26,8 +26,8 @@ from holdfast.gateways.aws.forms import (
     tags_of,
 )
 from holdfast.gateways.aws.names import check_name, path_of
-from holdfast.gateways.aws.refusals import DELETED, INVALID_PARAMETER, INVALID_REQUEST, SCHEDULED, refused
 from holdfast.gateways.aws.replication import Replicas, regions_of, statuses
+from holdfast.gateways.aws.responses import unix_time, without_none
 from holdfast.gateways.aws.rotation import rotation_of
 from holdfast.gateways.common.accesses import ACCESSED
 from holdfast.gateways.common.validation import decode_page_token, encode_page_token
@@ -109,7 +109,7 @@ async def create(account: Account) -> dict[str, Any]:
     except FailedPrecondition as error:
         if error.details.get("kind") != DELETED:
             raise
-        raise refused(INVALID_REQUEST, SCHEDULED) from None
+        raise aws_error(INVALID_REQUEST, SCHEDULED) from None
     if regions:
         response["ReplicationStatus"] = await statuses(account, await account.described(path))
     return response
@@ -142,7 +142,7 @@ async def put_value(account: Account) -> dict[str, Any]:
     """PutSecretValue."""
     asked = account.members(_Put)
     if not asked.given:
-        raise refused(INVALID_REQUEST, "SecretString or SecretBinary is required")
+        raise aws_error(INVALID_REQUEST, "SecretString or SecretBinary is required")
     path = await account.path(asked.secret_id)
     return await _write(account, path, asked, stages=asked.version_stages, options={"exists": True})
 
@@ -220,9 +220,9 @@ async def delete(account: Account) -> dict[str, Any]:
     asked = account.members(_Delete)
     days, force = asked.recovery_window_in_days, asked.force_delete_without_recovery
     if force and days is not None:
-        raise refused(INVALID_PARAMETER, "send either RecoveryWindowInDays or ForceDeleteWithoutRecovery, not both")
+        raise aws_error(INVALID_PARAMETER, "send either RecoveryWindowInDays or ForceDeleteWithoutRecovery, not both")
     if days is not None and not 7 <= days <= 30:
-        raise refused(INVALID_PARAMETER, "RecoveryWindowInDays must be 7 to 30")
+        raise aws_error(INVALID_PARAMETER, "RecoveryWindowInDays must be 7 to 30")
     if force:
         return await _purge(account, asked.secret_id)
     path, found = await account.found(asked.secret_id, account.described)
@@ -233,7 +233,7 @@ async def delete(account: Account) -> dict[str, Any]:
 
 def _check_unreplicated(secret: dict[str, Any]) -> None:
     if secret["replicas"]:
-        raise refused(INVALID_REQUEST, "the secret has replicas: remove their regions from replication first")
+        raise aws_error(INVALID_REQUEST, "the secret has replicas: remove their regions from replication first")
 
 
 async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
@@ -273,7 +273,7 @@ async def list_versions(account: Account) -> dict[str, Any]:
     path, found = await account.found(asked.secret_id, account.described)
     after = page_after(asked.next_token) or "0"
     if not (after.isascii() and after.isdecimal()):
-        raise refused("InvalidNextTokenException", "NextToken is invalid: send the NextToken of the previous page")
+        raise aws_error("InvalidNextTokenException", "NextToken is invalid: send the NextToken of the previous page")
     versions = [
         one
         for one in found["versions"]
@@ -297,7 +297,7 @@ def page_after(token: str | None) -> str:
     try:
         return decode_page_token(token or "")
     except InvalidArgument:
-        raise refused(
+        raise aws_error(
             "InvalidNextTokenException", "NextToken is invalid: send the NextToken of the previous page"
         ) from None
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 import msgspec
 
-from holdfast.gateways.aws.refusals import refused
+from holdfast.gateways.aws.errors import aws_error
 
 ALGORITHM = "AWS4-HMAC-SHA256"
 
@@ -29,7 +29,7 @@ _SPACES = re.compile(" +")
 Headers = Sequence[tuple[bytes, bytes]]
 
 
-class Signed(msgspec.Struct, frozen=True, kw_only=True):
+class Signature(msgspec.Struct, frozen=True, kw_only=True):
     """A signature and its string to sign. token: the session token of temporary credentials."""
 
     key_id: str
@@ -39,7 +39,7 @@ class Signed(msgspec.Struct, frozen=True, kw_only=True):
     signature: str
 
     def __repr__(self) -> str:
-        return "<Signed>"
+        return "<Signature>"
 
     def made_with(self, secret: str) -> bool:
         """Return, in constant time, whether this secret key produced the signature."""
@@ -53,22 +53,22 @@ class Signed(msgspec.Struct, frozen=True, kw_only=True):
         return hmac.digest(key, self.text.encode(), "sha256").hex()
 
 
-def signed(method: str, path: bytes, query: bytes, headers: Headers, body: bytes, now: datetime) -> Signed:
+def parse_signature(method: str, path: bytes, query: bytes, headers: Headers, body: bytes, now: datetime) -> Signature:
     """Parse a request's signature. Raises InvalidArgument if it is missing or malformed, or its time is wrong."""
     authorization = _one(headers, b"authorization")
     if not authorization:
-        raise refused("MissingAuthenticationTokenException", "the request is not signed: configure an access key")
+        raise aws_error("MissingAuthenticationTokenException", "the request is not signed: configure an access key")
     found = _FORM.fullmatch(authorization)
     if found is None:
-        raise refused("IncompleteSignatureException", f"the Authorization header is not in the format of {ALGORITHM}")
+        raise aws_error("IncompleteSignatureException", f"the Authorization header is not in the format of {ALGORITHM}")
     if found["service"] != SERVICE:
-        raise refused("InvalidSignatureException", f"the request is signed for a service other than {SERVICE}")
+        raise aws_error("InvalidSignatureException", f"the request is signed for a service other than {SERVICE}")
     names = found["headers"].split(";")
     unsigned = {name.decode("latin-1") for name, _ in headers if name == b"host" or name.startswith(b"x-amz-")}
     if not unsigned <= set(names) or "host" not in names:
-        raise refused("InvalidSignatureException", "Host and all headers that begin with X-Amz- must be signed")
+        raise aws_error("InvalidSignatureException", "Host and all headers that begin with X-Amz- must be signed")
     if len(set(names)) < len(names):
-        raise refused("IncompleteSignatureException", "SignedHeaders names a header twice")
+        raise aws_error("IncompleteSignatureException", "SignedHeaders names a header twice")
     moment = _one(headers, b"x-amz-date")
     _check_time(moment, found["day"], now)
     by_name: dict[str, list[tuple[bytes, bytes]]] = {}  # avoids quadratic time with a thousand headers
@@ -87,7 +87,7 @@ def signed(method: str, path: bytes, query: bytes, headers: Headers, body: bytes
     )
     scope = (found["day"], found["region"], found["service"])
     digest = hashlib.sha256(canonical.encode("latin-1")).hexdigest()
-    return Signed(
+    return Signature(
         key_id=found["key"],
         token=_one(headers, b"x-amz-security-token"),
         scope=scope,
@@ -100,16 +100,16 @@ def _check_time(moment: str, day: str, now: datetime) -> None:
     try:
         made = datetime.strptime(moment, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError:
-        raise refused("IncompleteSignatureException", "the X-Amz-Date header is not a valid ISO 8601 time") from None
+        raise aws_error("IncompleteSignatureException", "the X-Amz-Date header is not a valid ISO 8601 time") from None
     if abs(now - made) > SKEW:
         # Clients match the first words, correct their clock from the Date header, and retry.
         early = "Signature not yet current" if made > now else "Signature expired"
-        raise refused(
+        raise aws_error(
             "InvalidSignatureException",
             f"{early}: {moment} differs by more than 5 minutes from the node's time, {now:%Y%m%dT%H%M%SZ}",
         )
     if not moment.startswith(day):
-        raise refused("InvalidSignatureException", "the dates in Credential and X-Amz-Date differ")
+        raise aws_error("InvalidSignatureException", "the dates in Credential and X-Amz-Date differ")
 
 
 def _one(headers: Headers, name: bytes) -> str:

@@ -13,7 +13,7 @@ from holdfast.gateways.azure import issuers, policies
 from holdfast.gateways.azure.policies import Policy
 from holdfast.gateways.azure.requests import from_base64, from_bytes, to_base64
 from holdfast.gateways.azure.times import to_unix
-from holdfast.gateways.azure.vault import Answer, Vault, is_last, listed, nowhere
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 LATEST = "latest"
@@ -65,7 +65,7 @@ class Backup(msgspec.Struct, frozen=True):
     value: str
 
 
-async def serve(vault: Vault) -> Answer:
+async def serve(vault: Vault) -> AzureResponse:
     """Serve a request under `/certificates`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = f"{vault.places.certificates}/managed"
@@ -92,7 +92,7 @@ async def serve(vault: Vault) -> Answer:
             return _bundle(vault, await vault.ask(Operation.DELETE, f"{mount}/certificates/{name}"))
         case "POST", [name, "backup"]:
             found = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
-            return Answer(200, {"value": from_base64(found["backup"])})
+            return AzureResponse(200, {"value": from_base64(found["backup"])})
         case _, [name, "policy"]:
             return await _policy(vault, name)
         case _, [name, "pending"] | [name, "pending", "merge"]:
@@ -107,10 +107,10 @@ async def serve(vault: Vault) -> Answer:
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
             return _bundle(vault, await vault.ask(Operation.UPDATE, path, said))
         case _:
-            raise nowhere()
+            raise unsupported_path()
 
 
-async def serve_deleted(vault: Vault) -> Answer:
+async def serve_deleted(vault: Vault) -> AzureResponse:
     """Serve a request under `/deletedcertificates`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = f"{vault.places.certificates}/managed"
@@ -121,18 +121,18 @@ async def serve_deleted(vault: Vault) -> Answer:
             return _bundle(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
         case "DELETE", [name]:
             await vault.ask(Operation.DELETE, f"{mount}/deleted/{name}")
-            return Answer(204)
+            return AzureResponse(204)
         case "POST", [name, "recover"]:
             return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
         case _:
-            raise nowhere()
+            raise unsupported_path()
 
 
-async def as_secret(vault: Vault, name: str, version: str) -> Answer:
+async def as_secret(vault: Vault, name: str, version: str) -> AzureResponse:
     """Return a certificate with its private key, which Azure exposes as a secret."""
     path = f"{vault.places.certificates}/managed/private/{name}/{version or LATEST}"
     found = await vault.ask(Operation.READ, path, {"without_key": True})
-    return Answer(
+    return AzureResponse(
         200,
         {
             "value": found["value"],
@@ -168,7 +168,7 @@ async def _exists(vault: Vault, path: str) -> bool:
     return True
 
 
-async def _import(vault: Vault, name: str) -> Answer:
+async def _import(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(ImportedCertificate)
     await _check_free(vault, name)
     given = {**policies.to_engine(new.policy), **new.said(), "bundle": new.value, "password": new.pwd}
@@ -177,34 +177,34 @@ async def _import(vault: Vault, name: str) -> Answer:
     )
 
 
-async def _policy(vault: Vault, name: str) -> Answer:
+async def _policy(vault: Vault, name: str) -> AzureResponse:
     path, url = f"{vault.places.certificates}/managed/policies/{name}", vault.url("certificates", name, "policy")
     if vault.asked.method == "GET":
-        return Answer(200, policies.from_engine(await vault.ask(Operation.READ, path), url))
+        return AzureResponse(200, policies.from_engine(await vault.ask(Operation.READ, path), url))
     if vault.asked.method != "PATCH":
-        raise nowhere()
+        raise unsupported_path()
     given = policies.to_engine(vault.asked.members(Policy))
-    return Answer(200, policies.from_engine(await vault.ask(Operation.UPDATE, path, given), url))
+    return AzureResponse(200, policies.from_engine(await vault.ask(Operation.UPDATE, path, given), url))
 
 
-async def _pending(vault: Vault, name: str, *, merges: bool) -> Answer:
+async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
     mount, method = f"{vault.places.certificates}/managed", vault.asked.method
     if merges:
         if method != "POST":
-            raise nowhere()
+            raise unsupported_path()
         given = vault.asked.members(MergedCertificate)
         pem = "\n".join(f"-----BEGIN CERTIFICATE-----\n{one}\n-----END CERTIFICATE-----" for one in given.x5c)
         data = {"certificates": pem, **given.said()}
         return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
     operations = {"GET": Operation.READ, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
     if method not in operations:
-        raise nowhere()
+        raise unsupported_path()
     if method == "PATCH" and not vault.asked.members(Cancellation).cancellation_requested:
         raise InvalidArgument("a cancellation cannot be undone: create another version", field="cancellation_requested")
     return _operation(vault, name, await vault.ask(operations[method], f"{mount}/pending/{name}"))
 
 
-async def _list(vault: Vault, *, deleted: bool) -> Answer:
+async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
     limit = vault.asked.page_size()
     given = {"after": vault.after() or None, "limit": limit, "deleted": deleted}
     found = await listed(vault, f"{vault.places.certificates}/managed/certificates", given)
@@ -213,7 +213,7 @@ async def _list(vault: Vault, *, deleted: bool) -> Answer:
     return vault.page(items, "" if is_last(len(names), limit) else names[-1])
 
 
-async def _versions(vault: Vault, name: str) -> Answer:
+async def _versions(vault: Vault, name: str) -> AzureResponse:
     limit = vault.asked.page_size()
     path = f"{vault.places.certificates}/managed/certificates/{name}"
     found = await vault.ask(Operation.LIST, path, {"after": vault.after() or None, "limit": limit})
@@ -221,9 +221,9 @@ async def _versions(vault: Vault, name: str) -> Answer:
     return vault.page(items, "" if is_last(len(items), limit) else found["keys"][-1])
 
 
-def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 200) -> Answer:
+def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 200) -> AzureResponse:
     issuer = {"self": "Self", "unknown": "Unknown"}.get(found["issuer"], found["issuer"])
-    return Answer(
+    return AzureResponse(
         status,
         {
             "id": vault.url("certificates", name, "pending"),
@@ -236,10 +236,10 @@ def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 
     )
 
 
-def _bundle(vault: Vault, found: dict[str, Any]) -> Answer:
+def _bundle(vault: Vault, found: dict[str, Any]) -> AzureResponse:
     """Return a certificate bundle."""
     name, version = found["name"], found["id"]
-    return Answer(
+    return AzureResponse(
         200,
         {
             **_item(vault, found, version=True),

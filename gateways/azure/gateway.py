@@ -11,18 +11,18 @@ from holdfast.common.json_codec import dumps
 from holdfast.core.request import Operation
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.azure import certificates, keys, login, secrets
-from holdfast.gateways.azure.places import AzurePlaces, place_of
-from holdfast.gateways.azure.refusals import challenge, refusal
-from holdfast.gateways.azure.requests import Asked, bearer_of, call_of, check_version, header, path_of, query_of
-from holdfast.gateways.azure.vault import Answer, Handle, Vault, nowhere
-from holdfast.gateways.common.accesses import KeepsAccesses
-from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
+from holdfast.gateways.azure.config import AzureConfig, resolve_host
+from holdfast.gateways.azure.errors import challenge, error_response
+from holdfast.gateways.azure.requests import AzureRequest, bearer_of, call_of, check_version, header, path_of, query_of
+from holdfast.gateways.azure.vault import AzureResponse, Handle, Vault, unsupported_path
+from holdfast.gateways.common.accesses import AccessTracker
+from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import Call, address_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.proto.errors import HoldfastError, Unauthenticated
 
-_SERVED: Mapping[str, Callable[[Vault], Awaitable[Answer]]] = {
+_SERVED: Mapping[str, Callable[[Vault], Awaitable[AzureResponse]]] = {
     "keys": keys.serve,
     "deletedkeys": keys.serve_deleted,
     "certificates": certificates.serve,
@@ -39,9 +39,9 @@ _JSON = (b"content-type", b"application/json; charset=utf-8")
 class AzureGateway:
     """The ASGI application for Azure Key Vault's paths. handle: `Core.handle`."""
 
-    def __init__(self, interceptor: Interceptor, handle: Handle, places: AzurePlaces) -> None:
+    def __init__(self, interceptor: Interceptor, handle: Handle, places: AzureConfig) -> None:
         self._interceptor = interceptor
-        self._handle = Elections(KeepsAccesses(handle)).serve
+        self._handle = Elections(AccessTracker(handle)).serve
         self._bodies = BodyParser(handle)
         self._places = places
 
@@ -53,9 +53,9 @@ class AzureGateway:
             kind = path[0]
             answer = await self._serve(scope, receive, path)
         except HoldfastError as error:
-            answer = refusal(error, kind, scope["method"])
+            answer = error_response(error, kind, scope["method"])
             if isinstance(error, Unauthenticated):
-                place = place_of(header(scope["headers"], b"host"), self._places)
+                place = resolve_host(header(scope["headers"], b"host"), self._places)
                 answer = answer._replace(headers=(challenge(place),))
         body = b"" if answer.body is None else dumps(answer.body).encode()
         headers = [*_HEADERS, *answer.headers, (b"content-length", b"%d" % len(body))]
@@ -64,15 +64,15 @@ class AzureGateway:
         await send({"type": "http.response.start", "status": answer.status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
-    async def _serve(self, scope: Scope, receive: Receive, path: tuple[str, ...]) -> Answer:
+    async def _serve(self, scope: Scope, receive: Receive, path: tuple[str, ...]) -> AzureResponse:
         headers = scope["headers"]
-        asked = Asked(
+        asked = AzureRequest(
             method=scope["method"],
             path=path,
             query=query_of(scope["query_string"]),
-            place=place_of(header(headers, b"host"), self._places),
+            place=resolve_host(header(headers, b"host"), self._places),
             token=bearer_of(headers),
-            body=await whole_body(receive, self._interceptor.intake),
+            body=await receive_body(receive, self._interceptor.intake),
         )
         if login.is_login(path):
             return await self._interceptor.serve(_ENTRIES["login"], _call_of, (scope, asked), self._login, asked)
@@ -80,19 +80,19 @@ class AzureGateway:
             raise Unauthenticated("the request has no token: get one from the authority in the WWW-Authenticate header")
         check_version(asked.query)
         if path[0] not in _SERVED:
-            raise nowhere()
+            raise unsupported_path()
         return await self._interceptor.serve(_ENTRIES[path[0]], _call_of, (scope, asked), self._answer, asked)
 
-    async def _login(self, asked: Asked, call: Call) -> Answer:
+    async def _login(self, asked: AzureRequest, call: Call) -> AzureResponse:
         return await login.serve(self._handle, self._places, asked, call)
 
-    async def _answer(self, asked: Asked, call: Call) -> Answer:
+    async def _answer(self, asked: AzureRequest, call: Call) -> AzureResponse:
         if is_large(asked.body):
             await self._bodies.authenticate(call, Operation.UPDATE, asked.path[0])
         return await _SERVED[asked.path[0]](Vault(self._handle, call, asked, self._places))
 
 
-def _call_of(source: tuple[Scope, Asked], call_id: str) -> Call:
+def _call_of(source: tuple[Scope, AzureRequest], call_id: str) -> Call:
     scope, asked = source
     tls = scope["extensions"].get("tls") or {}
     return call_of(call_id, asked, address_of(scope.get("client")), tuple(tls.get("client_cert_chain", ())))

@@ -11,7 +11,7 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.azure.times import to_unix
-from holdfast.gateways.azure.vault import Answer, Vault, is_last, listed, nowhere
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
 
 _OPERATIONS = {"GET": Operation.READ, "PUT": Operation.UPDATE, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
 
@@ -51,21 +51,21 @@ class Issuer(msgspec.Struct, frozen=True, kw_only=True):
     attributes: Attributes | None = None
 
 
-async def serve_contacts(vault: Vault) -> Answer:
+async def serve_contacts(vault: Vault) -> AzureResponse:
     """Serve a request for contacts."""
     method = vault.asked.method
     if method not in ("GET", "PUT", "DELETE"):
-        raise nowhere()
+        raise unsupported_path()
     given = None
     if method == "PUT":
         people = [msgspec.to_builtins(one) for one in vault.asked.members(Contacts).contacts]
         given = {"contacts": [{name: text for name, text in one.items() if text is not None} for one in people]}
     path = f"{vault.places.certificates}/managed/contacts"
     found = await vault.ask(_OPERATIONS[method], path, given)
-    return Answer(200, {"id": vault.url("certificates", "contacts"), "contacts": found["contacts"]})
+    return AzureResponse(200, {"id": vault.url("certificates", "contacts"), "contacts": found["contacts"]})
 
 
-async def serve_issuers(vault: Vault) -> Answer:
+async def serve_issuers(vault: Vault) -> AzureResponse:
     """Serve a request for issuers."""
     method, (_, _, *rest) = vault.asked.method, vault.asked.path
     folder = f"{vault.places.certificates}/managed/issuers"
@@ -76,9 +76,9 @@ async def serve_issuers(vault: Vault) -> Answer:
         items = [{"id": _url(vault, name), "provider": found["key_info"][name]["provider"]} for name in names]
         return vault.page(items, "" if is_last(len(names), limit) else names[-1])
     if len(rest) != 1 or method not in _OPERATIONS:
-        raise nowhere()
+        raise unsupported_path()
     given = _given(vault.asked.members(Issuer)) if method in ("PUT", "PATCH") else None
-    return Answer(200, _shown(vault, await vault.ask(_OPERATIONS[method], f"{folder}/{rest[0]}", given)))
+    return AzureResponse(200, _shown(vault, await vault.ask(_OPERATIONS[method], f"{folder}/{rest[0]}", given)))
 
 
 def _given(issuer: Issuer) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from holdfast.gateways.azure.jwk import Jwk
 from holdfast.gateways.azure.managed import ask_for_key, check_own, in_certificates, page_with_certificates
 from holdfast.gateways.azure.periods import days_of, period_of
 from holdfast.gateways.azure.requests import from_base64, to_base64
-from holdfast.gateways.azure.vault import Answer, Vault, is_last, listed, nowhere
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
 from holdfast.proto.errors import InvalidArgument, Unimplemented
 
 LATEST = "latest"
@@ -107,7 +107,7 @@ class RandomBytes(msgspec.Struct, frozen=True):
     count: int
 
 
-async def serve(vault: Vault) -> Answer:
+async def serve(vault: Vault) -> AzureResponse:
     """Serve a request under `/keys`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.keys
@@ -130,7 +130,7 @@ async def serve(vault: Vault) -> Answer:
             return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/versions/{name}", {"type": kind}))
         case "POST", [name, "backup"]:
             found = await vault.ask(Operation.READ, f"{mount}/sealed-backup/{name}")
-            return Answer(200, {"value": from_base64(found["backup"])})
+            return AzureResponse(200, {"value": from_base64(found["backup"])})
         case "GET" | "PUT", [name, "rotationpolicy"]:
             return await _rotation(vault, name)
         case "GET", [name, "versions"]:
@@ -145,10 +145,10 @@ async def serve(vault: Vault) -> Answer:
         case "POST", [_, _, "release"]:
             raise _not_released()
         case _:
-            raise nowhere()
+            raise unsupported_path()
 
 
-async def serve_deleted(vault: Vault) -> Answer:
+async def serve_deleted(vault: Vault) -> AzureResponse:
     """Serve a request under `/deletedkeys`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.keys
@@ -159,23 +159,23 @@ async def serve_deleted(vault: Vault) -> Answer:
             return _bundle(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
         case "DELETE", [name]:
             await vault.ask(Operation.DELETE, f"{mount}/deleted/{name}")
-            return Answer(204)
+            return AzureResponse(204)
         case "POST", [name, "recover"]:
             return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
         case _:
-            raise nowhere()
+            raise unsupported_path()
 
 
-async def draw(vault: Vault) -> Answer:
+async def draw(vault: Vault) -> AzureResponse:
     """Serve `/rng`."""
     count = vault.asked.members(RandomBytes).count
     if vault.asked.method != "POST" or not 1 <= count <= 128:
         raise InvalidArgument("send a POST request with a count of 1 to 128", field="count")
     found = await vault.ask(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
-    return Answer(200, {"value": from_base64(found["random_bytes"])})
+    return AzureResponse(200, {"value": from_base64(found["random_bytes"])})
 
 
-async def _create(vault: Vault, name: str) -> Answer:
+async def _create(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(NewKey)
     if new.public_exponent not in (None, 65537):
         raise InvalidArgument("public_exponent must be 65537", field="public_exponent")
@@ -187,7 +187,7 @@ async def _create(vault: Vault, name: str) -> Answer:
     )
 
 
-async def _import(vault: Vault, name: str) -> Answer:
+async def _import(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(ImportedKey)
     given = _attributes(new.attributes, new.tags, new.key.key_ops, new.release_policy)
     kind, key = jwk.private(new.key)
@@ -196,13 +196,13 @@ async def _import(vault: Vault, name: str) -> Answer:
     return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}", given))
 
 
-async def _update(vault: Vault, name: str, version: str) -> Answer:
+async def _update(vault: Vault, name: str, version: str) -> AzureResponse:
     new = vault.asked.members(ChangedKey)
     given = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
     return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", given))
 
 
-async def _use(vault: Vault, name: str, version: str, use: str) -> Answer:
+async def _use(vault: Vault, name: str, version: str, use: str) -> AzureResponse:
     asked = vault.asked.members(Use)
     given = {"algorithm": asked.alg, "version": version, "value": to_base64(asked.value, "value")}
     if use == "verify":
@@ -212,13 +212,13 @@ async def _use(vault: Vault, name: str, version: str, use: str) -> Answer:
             given[member] = to_base64(text, member)
     found = await ask_for_key(vault, Operation.UPDATE, f"jose/{use}/{name}", given)
     if use == "verify":
-        return Answer(200, {"value": found["valid"]})
+        return AzureResponse(200, {"value": found["valid"]})
     answer = {"kid": vault.url("keys", name, found["id"])}
     answer |= {member: from_base64(found[member]) for member in ("value", "iv", "tag") if member in found}
-    return Answer(200, answer | ({"aad": asked.aad} if asked.aad else {}))
+    return AzureResponse(200, answer | ({"aad": asked.aad} if asked.aad else {}))
 
 
-async def _rotation(vault: Vault, name: str) -> Answer:
+async def _rotation(vault: Vault, name: str) -> AzureResponse:
     path = f"{vault.places.keys}/keys/{name}"
     if vault.asked.method == "PUT":
         await vault.ask(Operation.UPDATE, f"{path}/config", _rotation_config(vault.asked.members(Rotation)))
@@ -227,7 +227,7 @@ async def _rotation(vault: Vault, name: str) -> Answer:
     actions = [{"trigger": {"timeAfterCreate": period_of(after)}, "action": {"type": "Rotate"}}] if after else []
     attributes = {"expiryTime": period_of(ttl)} if ttl else {}
     url = vault.url("keys", name, "rotationpolicy")
-    return Answer(200, {"id": url, "lifetimeActions": actions, "attributes": attributes})
+    return AzureResponse(200, {"id": url, "lifetimeActions": actions, "attributes": attributes})
 
 
 def _rotation_config(policy: Rotation) -> dict[str, Any]:
@@ -271,7 +271,7 @@ def _not_released() -> Unimplemented:
     return Unimplemented("secure key release is not supported: omit exportable and the release policy")
 
 
-async def _list(vault: Vault, folder: str) -> Answer:
+async def _list(vault: Vault, folder: str) -> AzureResponse:
     limit, items, last = vault.asked.page_size(), list[dict[str, Any]](), ""
     if not in_certificates(vault):
         found = await listed(vault, f"{vault.places.keys}/{folder}", {"after": vault.after() or None, "limit": limit})
@@ -281,7 +281,7 @@ async def _list(vault: Vault, folder: str) -> Answer:
     return vault.page(items, last) if folder == "deleted" else await page_with_certificates(vault, "keys", items, last)
 
 
-async def _versions(vault: Vault, name: str) -> Answer:
+async def _versions(vault: Vault, name: str) -> AzureResponse:
     limit = vault.asked.page_size()
     given = {"after": vault.after() or None, "limit": limit}
     found = await ask_for_key(vault, Operation.LIST, f"versions/{name}", given)
@@ -289,10 +289,10 @@ async def _versions(vault: Vault, name: str) -> Answer:
     return vault.page(items, "" if is_last(len(items), limit) else found["keys"][-1])
 
 
-def _bundle(vault: Vault, version: dict[str, Any]) -> Answer:
+def _bundle(vault: Vault, version: dict[str, Any]) -> AzureResponse:
     """Return a key bundle."""
     kid = vault.url("keys", version["name"], version["id"])
-    return Answer(200, {"key": {"kid": kid, **jwk.public(version)}, **_describe(vault, version)})
+    return AzureResponse(200, {"key": {"kid": kid, **jwk.public(version)}, **_describe(vault, version)})
 
 
 def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, Any]:

@@ -7,9 +7,9 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.core.request import Operation
-from holdfast.gateways.azure.places import AzurePlaces
-from holdfast.gateways.azure.requests import Asked
-from holdfast.gateways.azure.vault import Answer, Handle
+from holdfast.gateways.azure.config import AzureConfig
+from holdfast.gateways.azure.requests import AzureRequest
+from holdfast.gateways.azure.vault import AzureResponse, Handle
 from holdfast.gateways.common.bodies import is_large
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.forms import parse_form
@@ -34,28 +34,30 @@ def is_login(path: tuple[str, ...]) -> bool:
     return path[1:] in _PATHS
 
 
-async def serve(handle: Handle, places: AzurePlaces, asked: Asked, call: Call) -> Answer:
+async def serve(handle: Handle, places: AzureConfig, asked: AzureRequest, call: Call) -> AzureResponse:
     """Serve one request. The tenant at the start of the path is ignored."""
     if asked.path[-1] == "openid-configuration":
-        return Answer(200, _configuration(asked.place.url, asked.path[0]))
+        return AzureResponse(200, _configuration(asked.place.url, asked.path[0]))
     if asked.path[-1] == "keys":
-        return Answer(200, {"keys": []})  # tokens are opaque, not signed
+        return AzureResponse(200, {"keys": []})  # tokens are opaque, not signed
     if asked.method != "POST":
-        return Answer(405, {"error": "invalid_request", "error_description": "a token request must use POST"})
+        return AzureResponse(405, {"error": "invalid_request", "error_description": "a token request must use POST"})
     try:
         path, data = _login(places, asked.body)
         response = await handle(request_of(call, Operation.UPDATE, path, data))
     except (InvalidArgument, Unauthenticated, PermissionDenied, NotFound) as error:
         status, code = (400, "invalid_request") if isinstance(error, InvalidArgument) else (401, "invalid_client")
-        return Answer(status, {"error": code, "error_description": error.message})
+        return AzureResponse(status, {"error": code, "error_description": error.message})
     except HoldfastError as error:
-        return Answer(error.http_status, {"error": "temporarily_unavailable", "error_description": error.message})
+        return AzureResponse(
+            error.http_status, {"error": "temporarily_unavailable", "error_description": error.message}
+        )
     auth = response.auth or {}
     if not auth.get("client_token"):
         problem = "this login requires MFA, which Azure's login flow does not support: log in another way"
-        return Answer(401, {"error": "invalid_client", "error_description": problem})
+        return AzureResponse(401, {"error": "invalid_client", "error_description": problem})
     seconds = auth["lease_duration"] or _FOREVER_S
-    return Answer(
+    return AzureResponse(
         200,
         {
             "token_type": "Bearer",
@@ -79,7 +81,7 @@ def _configuration(url: str, tenant: str) -> dict[str, Any]:
     }
 
 
-def _login(places: AzurePlaces, body: bytes) -> tuple[str, dict[str, Any]]:
+def _login(places: AzureConfig, body: bytes) -> tuple[str, dict[str, Any]]:
     """Return the path and the parameters of the login. Raises InvalidArgument."""
     if is_large(body):
         raise InvalidArgument("the form is larger than a login may be: send only the login's parameters", field="body")

@@ -8,7 +8,7 @@ from typing import Any
 
 from holdfast.core.request import Operation
 from holdfast.gateways.azure.certificates import attributes_of
-from holdfast.gateways.azure.vault import PART, Answer, Vault, is_last
+from holdfast.gateways.azure.vault import PART, AzureResponse, Vault, is_last
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 
 _PART = "certificates"
@@ -49,7 +49,7 @@ async def check_own(vault: Vault, kind: str, name: str, *, new: bool = False) ->
     )
 
 
-async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, Any]], last: str) -> Answer:
+async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, Any]], last: str) -> AzureResponse:
     """Return a page of keys or secrets, followed by certificates after the last of them. last: as for `Vault.page`."""
     room = vault.asked.page_size() - len(items)
     if last:
@@ -66,7 +66,7 @@ async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, 
     return vault.page(items + more, *(("",) if is_last(len(names), room) else (names[-1], _PART)))
 
 
-async def versions_of_certificate(vault: Vault, kind: str, name: str) -> Answer:
+async def versions_of_certificate(vault: Vault, kind: str, name: str) -> AzureResponse:
     """Return a page of a certificate's versions, as secrets."""
     limit = vault.asked.page_size()
     path, given = f"{vault.places.certificates}/managed/certificates/{name}", {"after": vault.after() or None}

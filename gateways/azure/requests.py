@@ -10,11 +10,11 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from holdfast.gateways.azure.places import Place
+from holdfast.gateways.azure.config import VaultHost
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, timeout_of, token_of
 from holdfast.gateways.common.forms import parse_form, unquote
-from holdfast.gateways.common.validation import misfit
+from holdfast.gateways.common.validation import describe_validation_error
 from holdfast.proto.errors import InvalidArgument
 
 T = TypeVar("T")
@@ -32,23 +32,23 @@ PAGE_SIZE = 25
 """The default and maximum page size, as in Azure."""
 
 
-def is_azures(path: str) -> bool:
+def is_azure_path(path: str) -> bool:
     """Return whether a path belongs to Azure Key Vault's API or to its login endpoints."""
     return _OURS.fullmatch(path) is not None
 
 
-class Asked(msgspec.Struct, frozen=True, kw_only=True):
+class AzureRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A parsed request. path: the decoded segments; an empty version segment means the latest version."""
 
     method: str
     path: tuple[str, ...]
     query: Mapping[str, str]
-    place: Place
+    place: VaultHost
     token: str
     body: bytes = b""
 
     def __repr__(self) -> str:
-        return f"<Asked {self.method}>"
+        return f"<AzureRequest {self.method}>"
 
     def members(self, form: type[T]) -> T:
         """Decode and validate the JSON body. Raises InvalidArgument, which never quotes the body."""
@@ -56,7 +56,7 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
         try:
             return msgspec.json.decode(self.body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:
-            raise InvalidArgument(f"invalid request body: {misfit(error)}", field="body") from None
+            raise InvalidArgument(f"invalid request body: {describe_validation_error(error)}", field="body") from None
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise InvalidArgument("the request's body must be a JSON object in UTF-8", field="body") from None
 
@@ -107,7 +107,7 @@ def bearer_of(headers: Sequence[tuple[bytes, bytes]]) -> str:
     return token_of(token.strip(), "Authorization") if scheme.lower() == "bearer" else ""
 
 
-def call_of(call_id: str, asked: Asked, remote_address: str, certificates: tuple[str, ...]) -> Call:
+def call_of(call_id: str, asked: AzureRequest, remote_address: str, certificates: tuple[str, ...]) -> Call:
     """Return the metadata of the call."""
     return Call(
         id=call_id,

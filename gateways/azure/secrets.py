@@ -11,7 +11,7 @@ from holdfast.gateways.azure.certificates import as_secret
 from holdfast.gateways.azure.managed import check_own, in_certificates, page_with_certificates, versions_of_certificate
 from holdfast.gateways.azure.requests import from_base64, to_base64
 from holdfast.gateways.azure.times import from_unix, to_unix
-from holdfast.gateways.azure.vault import Answer, Vault, is_last, listed, nowhere
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
 from holdfast.gateways.common.accesses import ACCESSED
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 
@@ -58,7 +58,7 @@ class Backup(msgspec.Struct, frozen=True):
     value: str
 
 
-async def serve(vault: Vault) -> Answer:
+async def serve(vault: Vault) -> AzureResponse:
     """Serve a request under `/secrets`."""
     try:
         return await _serve(vault)
@@ -68,7 +68,7 @@ async def serve(vault: Vault) -> Answer:
         raise
 
 
-async def _serve(vault: Vault) -> Answer:
+async def _serve(vault: Vault) -> AzureResponse:
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.secrets
     match method, rest:
@@ -77,20 +77,20 @@ async def _serve(vault: Vault) -> Answer:
         case "POST", ["restore"]:
             backup = to_base64(vault.asked.members(Backup).value, "value")
             found = await vault.ask(Operation.UPDATE, f"{mount}/restore", {"backup": backup})
-            return Answer(200, _bundle(vault, found["path"], _current(found)))
+            return AzureResponse(200, _bundle(vault, found["path"], _current(found)))
         case "PUT", [name]:
             new = vault.asked.members(NewSecret)
             given = {"text": new.value, "details": True, **new.given()}
             found = await vault.ask(Operation.UPDATE, f"{mount}/data/{name}", given)
-            return Answer(200, {"value": new.value, **_bundle(vault, name, found)})
+            return AzureResponse(200, {"value": new.value, **_bundle(vault, name, found)})
         case "DELETE", [name]:
             found = await vault.ask(Operation.DELETE, f"{mount}/metadata/{name}", {"recoverable": True})
             if not found:
                 raise _not_found()
-            return Answer(200, _deleted(vault, name, found))
+            return AzureResponse(200, _deleted(vault, name, found))
         case "POST", [name, "backup"]:
             found = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
-            return Answer(200, {"value": from_base64(found["backup"])})
+            return AzureResponse(200, {"value": from_base64(found["backup"])})
         case "GET", [name, "versions"]:
             return await _versions(vault, name)
         case "GET", [name] | [name, _]:
@@ -98,12 +98,12 @@ async def _serve(vault: Vault) -> Answer:
         case "PATCH", [name] | [name, _]:
             given = {**vault.asked.members(ChangedSecret).given(), "version_id": (rest[1] if len(rest) > 1 else "")}
             found = await vault.ask(Operation.UPDATE, f"{mount}/attributes/{name}", given)
-            return Answer(200, _bundle(vault, name, found))
+            return AzureResponse(200, _bundle(vault, name, found))
         case _:
-            raise nowhere()
+            raise unsupported_path()
 
 
-async def serve_deleted(vault: Vault) -> Answer:
+async def serve_deleted(vault: Vault) -> AzureResponse:
     """Serve a request under `/deletedsecrets`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.secrets
@@ -114,18 +114,18 @@ async def serve_deleted(vault: Vault) -> Answer:
             found = await vault.ask(Operation.READ, f"{mount}/metadata/{name}", {"details": True})
             if not found["deleted_time"]:
                 raise _not_found()
-            return Answer(200, _deleted(vault, name, found))
+            return AzureResponse(200, _deleted(vault, name, found))
         case "DELETE", [name]:
             await vault.ask(Operation.UPDATE, f"{mount}/purge/{name}", {"deleted": True})
-            return Answer(204)
+            return AzureResponse(204)
         case "POST", [name, "recover"]:
             found = await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}")
-            return Answer(200, _bundle(vault, name, _current(found)))
+            return AzureResponse(200, _bundle(vault, name, _current(found)))
         case _:
-            raise nowhere()
+            raise unsupported_path()
 
 
-async def _read(vault: Vault, name: str, version: str) -> Answer:
+async def _read(vault: Vault, name: str, version: str) -> AzureResponse:
     given = {"details": True, ACCESSED: True, "version_id": version or None}
     try:
         found = await vault.ask(Operation.READ, f"{vault.places.secrets}/data/{name}", given)
@@ -136,10 +136,10 @@ async def _read(vault: Vault, name: str, version: str) -> Answer:
             raise error from None
     # An AWS client may have stored bytes. Azure has only strings, so they are returned as base64.
     value = found["text"] if "text" in found else found["binary"]
-    return Answer(200, {"value": value, **_bundle(vault, name, found["metadata"])})
+    return AzureResponse(200, {"value": value, **_bundle(vault, name, found["metadata"])})
 
 
-async def _versions(vault: Vault, name: str) -> Answer:
+async def _versions(vault: Vault, name: str) -> AzureResponse:
     """Return a page of a secret's versions. The cursor is a version number."""
     try:
         found = await vault.ask(Operation.READ, f"{vault.places.secrets}/metadata/{name}", {"details": True})
@@ -161,7 +161,7 @@ async def _versions(vault: Vault, name: str) -> Answer:
     )
 
 
-async def _list(vault: Vault, *, deleted: bool) -> Answer:
+async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
     """Return a page of the secrets that the token may see, from all folders."""
     items, last = list[dict[str, Any]](), ""
     if not in_certificates(vault):

@@ -8,8 +8,8 @@ from urllib.parse import quote
 
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
-from holdfast.gateways.azure.places import AzurePlaces
-from holdfast.gateways.azure.requests import Asked
+from holdfast.gateways.azure.config import AzureConfig
+from holdfast.gateways.azure.requests import AzureRequest
 from holdfast.gateways.common.call import Call, data_of, request_of
 from holdfast.gateways.common.validation import decode_page_token, encode_page_token
 from holdfast.proto.errors import NotFound, Unimplemented
@@ -18,7 +18,7 @@ PART = "part"
 """The query parameter of a next-page link that selects the mount."""
 
 
-class Answer(NamedTuple):
+class AzureResponse(NamedTuple):
     """An HTTP response. body: None for no body."""
 
     status: int
@@ -32,7 +32,7 @@ Handle = Callable[[Request], Awaitable[Response]]
 class Vault:
     """The context of one request. handle: `Core.handle`."""
 
-    def __init__(self, handle: Handle, call: Call, asked: Asked, places: AzurePlaces) -> None:
+    def __init__(self, handle: Handle, call: Call, asked: AzureRequest, places: AzureConfig) -> None:
         self._handle = handle
         self._call = call
         self.asked = asked
@@ -53,7 +53,7 @@ class Vault:
         """Return the URL of an object in the vault, which is its id."""
         return "/".join((self.asked.place.url, *(quote(part, safe="") for part in path)))
 
-    def page(self, items: Iterable[dict[str, Any]], last: str, part: str = "") -> Answer:
+    def page(self, items: Iterable[dict[str, Any]], last: str, part: str = "") -> AzureResponse:
         """Return a page of a list.
 
         last: the cursor of the next page; empty after the last page. part: the mount in which the next page continues,
@@ -62,14 +62,14 @@ class Vault:
         query = f"api-version={quote(self.asked.query['api-version'])}&maxresults={self.asked.page_size()}"
         query += (f"&{PART}={part}" if part else "") + (f"&$skiptoken={encode_page_token(last)}" if last else "")
         more = f"{self.url(*self.asked.path)}?{query}" if last or part else None
-        return Answer(200, {"value": list(items), "nextLink": more})
+        return AzureResponse(200, {"value": list(items), "nextLink": more})
 
     def after(self) -> str:
         """Return the cursor of the requested page."""
         return decode_page_token(self.asked.query.get("$skiptoken", ""))
 
 
-def nowhere() -> Unimplemented:
+def unsupported_path() -> Unimplemented:
     """Return the error for an unsupported method or path."""
     return Unimplemented("this method and path are not supported: see docs/reference/azure-key-vault.md")
 

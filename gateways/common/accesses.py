@@ -26,7 +26,7 @@ REST_S = 60.0
 Handle = Callable[[Request], Awaitable[Response]]
 
 
-class KeepsAccesses:
+class AccessTracker:
     """Wraps `Core.handle`, and retries a read without access tracking if the date cannot be recorded."""
 
     def __init__(self, handle: Handle, clock: Callable[[], float] = time.monotonic) -> None:

@@ -68,7 +68,7 @@ class BodyParser:
         return parsed, msgspec.structs.replace(call, timeout_s=deadline.remaining_s())
 
 
-async def whole_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:
+async def receive_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:
     """Receive the complete body. Raises InvalidArgument if it is too large or times out, and Overloaded."""
     event = await receive()
     body: bytes = event.get("body", b"")

@@ -268,7 +268,7 @@ class Interceptor:
             task.cancel()
 
 
-async def in_step(part: Awaitable[R], *, stall_s: float = STALL_S) -> R:
+async def with_stall_timeout(part: Awaitable[R], *, stall_s: float = STALL_S) -> R:
     """Await the transfer of one chunk. Raises Unavailable if the client stalls.
 
     A stalled client must not hold resources for hours: a node creates only one snapshot at a time, and retains a copy

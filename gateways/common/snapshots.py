@@ -11,8 +11,8 @@ from contextlib import AbstractAsyncContextManager, aclosing
 import msgspec
 
 from holdfast.cluster.snapshot.distribution import Distribution
-from holdfast.cluster.snapshot.save import Made, SnapshotMaker
-from holdfast.core.pipeline.node_operations import Waits
+from holdfast.cluster.snapshot.save import SnapshotMaker, SnapshotPart
+from holdfast.core.pipeline.node_operations import ApprovalRequired
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.request import Request, Response
 
@@ -44,7 +44,7 @@ class SnapshotStreams:
         self._maker = maker
         self._distribution = distribution
 
-    async def save(self, request: Request) -> AsyncGenerator[Made]:
+    async def save(self, request: Request) -> AsyncGenerator[SnapshotPart]:
         """Yield the chunks of a snapshot of this node's state, once that is current. request: identifies the caller."""
         asked = msgspec.structs.replace(request, operation=Operation.READ, path=SNAPSHOT_PATH)
         async with self._allowed(asked), aclosing(self._maker.make()) as parts:
@@ -61,7 +61,7 @@ class SnapshotStreams:
         data = {"sha256": sha256.hex(), "holder": self._node_id}
         answer = await self._handle(msgspec.structs.replace(asked, data=data))
         if answer.wrap_info is not None:
-            raise Waits(answer)
+            raise ApprovalRequired(answer)
         return answer
 
     async def _take_in(self, parts: AsyncIterator[bytes]) -> bytes:

@@ -116,7 +116,7 @@ def _check_path(path: str, field: str, bytes_max: int) -> None:
         raise InvalidArgument(f"{field} must not contain the segments '.' or '..'", field=field)
 
 
-def misfit(error: msgspec.ValidationError) -> str:
+def describe_validation_error(error: msgspec.ValidationError) -> str:
     """Describe a validation error without quoting any value. msgspec quotes one only for an invalid enum value."""
     text = str(error)
     quotes = text.startswith("Invalid enum value")

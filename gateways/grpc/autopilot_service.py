@@ -10,7 +10,7 @@ from google.protobuf.duration_pb2 import Duration
 
 from holdfast.core.plugin import Operation, fields
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.grpc.operator_calls import Handle, ask, filled
+from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import rpc
 from holdfast.proto.v1 import autopilot_pb2 as pb
 
@@ -27,7 +27,7 @@ class AutopilotService:
     @rpc
     async def GetAutopilotState(self, message: pb.GetAutopilotStateRequest, call: Call) -> pb.GetAutopilotStateResponse:
         state = await ask(self._handle, call, Operation.READ, f"{_PATH}/state")
-        return filled(
+        return to_message(
             pb.GetAutopilotStateResponse, state | {"servers": [_server(one) for one in state["servers"].values()]}
         )
 
@@ -58,7 +58,7 @@ def _json(text: str) -> str:
 
 
 def _configuration(config: Mapping[str, Any]) -> pb.AutopilotConfiguration:
-    return filled(
+    return to_message(
         pb.AutopilotConfiguration,
         {name: _json(value) if isinstance(value, str) else value for name, value in config.items()},
     )

@@ -16,7 +16,7 @@ from google.rpc import code_pb2, error_details_pb2, status_pb2  # type: ignore[i
 
 from holdfast.gateways.asgi import Event, Receive, Scope, Send
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.common.interceptor import Interceptor, in_step
+from holdfast.gateways.common.interceptor import Interceptor, with_stall_timeout
 from holdfast.gateways.grpc.frames import PREFIX_BYTES, Encoded, Frames, check_size, frame
 from holdfast.gateways.grpc.metadata import call_of
 from holdfast.gateways.grpc.rpc import Rpc
@@ -111,7 +111,7 @@ class GrpcGateway:
                 if not started:
                     started = True
                     await send(_START)
-                await in_step(send(body))
+                await with_stall_timeout(send(body))
             except OSError:  # the client disconnected, and this call is about to be cancelled
                 raise asyncio.CancelledError from None
 
@@ -167,7 +167,7 @@ def _parse(rpc: Rpc, data: bytes) -> Message:
 
 async def _parsed(rpc: Rpc, frames: Frames) -> AsyncIterator[Message]:
     messages = aiter(frames)
-    while (data := await in_step(anext(messages, None))) is not None:
+    while (data := await with_stall_timeout(anext(messages, None))) is not None:
         yield _parse(rpc, data)
         await asyncio.sleep(0)  # one chunk of the body can hold 400,000 messages
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.grpc.operator_calls import Handle, ask, filled
+from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import rpc
 from holdfast.proto.v1 import keys_pb2 as pb
 
@@ -91,11 +91,13 @@ class KeysService:
 
     @rpc
     async def Rotate(self, message: pb.RotateRequest, call: Call) -> pb.RotateResponse:
-        return filled(pb.RotateResponse, {"state": await ask(self._handle, call, Operation.UPDATE, "sys/rotate")})
+        return to_message(pb.RotateResponse, {"state": await ask(self._handle, call, Operation.UPDATE, "sys/rotate")})
 
     @rpc
     async def KeyStatus(self, message: pb.KeyStatusRequest, call: Call) -> pb.KeyStatusResponse:
-        return filled(pb.KeyStatusResponse, {"state": await ask(self._handle, call, Operation.READ, "sys/key-status")})
+        return to_message(
+            pb.KeyStatusResponse, {"state": await ask(self._handle, call, Operation.READ, "sys/key-status")}
+        )
 
     @rpc
     async def ConfigureRotation(self, message: pb.ConfigureRotationRequest, call: Call) -> pb.ConfigureRotationResponse:
@@ -104,7 +106,7 @@ class KeysService:
         state = await ask(
             self._handle, call, Operation.UPDATE, "sys/rotate/config", given, max_operations="max_encryptions"
         )
-        return filled(pb.ConfigureRotationResponse, {"state": state})
+        return to_message(pb.ConfigureRotationResponse, {"state": state})
 
     async def _submit_share(
         self,
@@ -117,13 +119,13 @@ class KeysService:
 
 
 def _rekey(status: Mapping[str, Any]) -> pb.RekeyState:
-    return filled(pb.RekeyState, status, t="secret_threshold", n="secret_shares", pgp_fingerprints="fingerprints")
+    return to_message(pb.RekeyState, status, t="secret_threshold", n="secret_shares", pgp_fingerprints="fingerprints")
 
 
 def _new_shares(made: Mapping[str, Any]) -> pb.NewShares:
     made = {**made, "in_force": f"IN_FORCE_{made['in_force'].upper()}"}
-    return filled(pb.NewShares, made, keys="shares", t="secret_threshold", pgp_fingerprints="fingerprints")
+    return to_message(pb.NewShares, made, keys="shares", t="secret_threshold", pgp_fingerprints="fingerprints")
 
 
 def _root(status: Mapping[str, Any]) -> pb.GenerateRootState:
-    return filled(pb.GenerateRootState, status)
+    return to_message(pb.GenerateRootState, status)

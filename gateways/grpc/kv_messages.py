@@ -13,7 +13,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from holdfast.common.json_codec import dumps
 from holdfast.core.request import Operation, Request, StoredJson
-from holdfast.core.watch import WATCHED_MAX, Changed, Heartbeat, Message, Standing
+from holdfast.core.watch import WATCHED_MAX, Changed, Established, Heartbeat, Message
 from holdfast.engines.kv.changes import ChangeKind, SecretChange
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.gateways.common.call import Call, request_of
@@ -66,7 +66,7 @@ def response(message: Message) -> pb.WatchResponse:
         sent.change.path, sent.change.kind, sent.change.version = change.path, _KINDS[change.kind], change.version
     elif isinstance(message, Heartbeat):
         sent.heartbeat.current_ms = message.current_ms
-    elif isinstance(message, Standing):
+    elif isinstance(message, Established):
         sent.standing.SetInParent()
     else:
         sent.resynchronize.SetInParent()

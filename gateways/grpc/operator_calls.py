@@ -36,6 +36,6 @@ async def ask(
         raise
 
 
-def filled(kind: type[M], data: Mapping[str, Any], **names: str) -> M:
+def to_message(kind: type[M], data: Mapping[str, Any], **names: str) -> M:
     """Build a message from the response fields that it has. names: the message's names of response fields."""
     return ParseDict({names.get(name, name): value for name, value in data.items()}, kind(), ignore_unknown_fields=True)

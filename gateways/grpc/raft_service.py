@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.grpc.operator_calls import Handle, ask, filled
+from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import rpc
 from holdfast.proto.v1 import raft_pb2 as pb
 
@@ -23,7 +23,7 @@ class RaftService:
     async def ListPeers(self, message: pb.ListPeersRequest, call: Call) -> pb.ListPeersResponse:
         shown = await ask(self._handle, call, Operation.READ, f"{_PATH}/configuration")
         config = shown.pop("config")
-        peers = [filled(pb.Peer, server, address="cluster_address") for server in config["servers"]]
+        peers = [to_message(pb.Peer, server, address="cluster_address") for server in config["servers"]]
         return pb.ListPeersResponse(peers=peers, index=config["index"], **shown)
 
     @rpc

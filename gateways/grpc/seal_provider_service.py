@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.grpc.operator_calls import Handle, ask, filled
+from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import rpc
 from holdfast.proto.errors import InvalidArgument
 from holdfast.proto.v1 import seal_provider_pb2 as pb
@@ -23,7 +23,7 @@ class SealProviderService:
     async def AddSealProvider(self, message: pb.AddSealProviderRequest, call: Call) -> pb.AddSealProviderResponse:
         data = {"type": message.type, "priority": message.priority, "parameters": dict(message.parameters)}
         added = await ask(self._handle, call, Operation.UPDATE, _path(message.name), data)
-        return pb.AddSealProviderResponse(provider=filled(pb.SealProvider, added))
+        return pb.AddSealProviderResponse(provider=to_message(pb.SealProvider, added))
 
     @rpc
     async def RemoveSealProvider(
@@ -34,12 +34,12 @@ class SealProviderService:
 
     @rpc
     async def ListSealProviders(self, message: pb.ListSealProvidersRequest, call: Call) -> pb.ListSealProvidersResponse:
-        return filled(pb.ListSealProvidersResponse, await ask(self._handle, call, Operation.READ, _PATH))
+        return to_message(pb.ListSealProvidersResponse, await ask(self._handle, call, Operation.READ, _PATH))
 
     @rpc
     async def TestSealProvider(self, message: pb.TestSealProviderRequest, call: Call) -> pb.TestSealProviderResponse:
         found = await ask(self._handle, call, Operation.READ, f"{_path(message.name)}/test")
-        return filled(pb.TestSealProviderResponse, found)
+        return to_message(pb.TestSealProviderResponse, found)
 
 
 def _path(name: str) -> str:

@@ -10,7 +10,7 @@ from contextlib import aclosing
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.snapshots import SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
-from holdfast.gateways.grpc.operator_calls import Handle, ask, filled
+from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import rpc, streaming_rpc
 from holdfast.proto.errors import InvalidArgument
 from holdfast.proto.snapshot_file import SnapshotMetadata, check_of
@@ -57,12 +57,12 @@ class SnapshotService:
             raise InvalidArgument("the first message of a restore must contain its options", field="options")
         request = request_of(call, Operation.UPDATE, SNAPSHOT_PATH)
         done = await self._streams.restore(request, _parts(messages), force=options.options.force)
-        return filled(pb.RestoreSnapshotResponse, done.data or {})
+        return to_message(pb.RestoreSnapshotResponse, done.data or {})
 
     @rpc
     async def ListSnapshots(self, message: pb.ListSnapshotsRequest, call: Call) -> pb.ListSnapshotsResponse:
         path = "sys/storage/raft/snapshot-auto/status/default"
-        return filled(pb.ListSnapshotsResponse, await ask(self._handle, call, Operation.READ, path))
+        return to_message(pb.ListSnapshotsResponse, await ask(self._handle, call, Operation.READ, path))
 
 
 async def _parts(messages: AsyncIterator[pb.RestoreSnapshotRequest]) -> AsyncIterator[bytes]:

@@ -11,7 +11,7 @@ from typing import Any
 
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.grpc.operator_calls import Handle, ask, filled
+from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import probe, rpc
 from holdfast.proto.v1 import sys_pb2 as pb
 
@@ -47,17 +47,19 @@ class SysService:
     @probe
     async def Health(self, message: pb.HealthRequest, call: Call) -> pb.HealthResponse:
         health = await ask(self._handle, call, Operation.READ, "sys/health")
-        return filled(pb.HealthResponse, health | {"state": f"STATE_{health['state'].upper()}"})
+        return to_message(pb.HealthResponse, health | {"state": f"STATE_{health['state'].upper()}"})
 
     @probe
     async def Leader(self, message: pb.LeaderRequest, call: Call) -> pb.LeaderResponse:
         leader = await ask(self._handle, call, Operation.READ, "sys/leader")
-        return filled(pb.LeaderResponse, leader | {"leader_address": leader["leader_address"].removeprefix("https://")})
+        return to_message(
+            pb.LeaderResponse, leader | {"leader_address": leader["leader_address"].removeprefix("https://")}
+        )
 
     @rpc
     async def StepDown(self, message: pb.StepDownRequest, call: Call) -> pb.StepDownResponse:
-        return filled(pb.StepDownResponse, await ask(self._handle, call, Operation.UPDATE, "sys/step-down"))
+        return to_message(pb.StepDownResponse, await ask(self._handle, call, Operation.UPDATE, "sys/step-down"))
 
 
 def _status(data: Mapping[str, Any]) -> pb.SealStatusResponse:
-    return filled(pb.SealStatusResponse, data, t="threshold", n="shares")
+    return to_message(pb.SealStatusResponse, data, t="threshold", n="shares")

@@ -26,7 +26,7 @@ def version_text(version: str) -> str:
 _VERSIONED = frozenset(("sys/seal-status", "sys/unseal", "sys/health"))
 
 
-def as_vault_answers(path: str, data: dict[str, Any]) -> dict[str, Any]:
+def adapt_fields(path: str, data: dict[str, Any]) -> dict[str, Any]:
     """Adapt the fields of a response that Vault's clients depend on."""
     if path in _VERSIONED and isinstance(data.get("version"), str):
         return {**data, "version": version_text(data["version"])}
@@ -96,7 +96,7 @@ _UNSUPPORTED: Mapping[str, str] = {
 """The paths of Vault and OpenBao that Holdfast does not support, with the alternative."""
 
 
-def why_absent(path: str) -> str:
+def explain_unsupported(path: str) -> str:
     """Return why a path of Vault is unsupported; empty if the path is not a known one."""
     while path:
         if path in _UNSUPPORTED:

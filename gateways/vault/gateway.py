@@ -12,7 +12,7 @@ from holdfast.common import json_worker
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
-from holdfast.gateways.common.bodies import BodyParser, is_large, whole_body
+from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import Call, address_of, request_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.encoding import is_expensive
@@ -20,13 +20,13 @@ from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.vault.differences import (
-    as_vault_answers,
+    adapt_fields,
+    explain_unsupported,
     versioned_path_hint,
-    why_absent,
     with_token,
 )
-from holdfast.gateways.vault.health import health_answer, split_query
-from holdfast.gateways.vault.refusals import refusal
+from holdfast.gateways.vault.errors import error_response
+from holdfast.gateways.vault.health import health_response, split_query
 from holdfast.gateways.vault.requests import (
     WITH_BODY,
     VaultRequest,
@@ -36,8 +36,8 @@ from holdfast.gateways.vault.requests import (
     path_of,
     with_basic,
 )
-from holdfast.gateways.vault.responses import Answer, answer_of, encoded, in_order
-from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, CutOff, serve_snapshot
+from holdfast.gateways.vault.responses import VaultResponse, build_response, encoded, sort_keys
+from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, DownloadAborted, serve_snapshot
 from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
@@ -89,10 +89,10 @@ class VaultGateway:
             reply = await self._serve(scope, headers, receive, send)
             if reply is not None:
                 self._interceptor.outflow.check(len(reply.body))
-        except CutOff:
+        except DownloadAborted:
             raise  # the server aborts the stream, which signals the failure to the client
         except HoldfastError as error:
-            reply = refusal(error, _path_for_errors(scope), scope["method"])
+            reply = error_response(error, _path_for_errors(scope), scope["method"])
         if reply is None:
             return
         fields = [_NO_STORE, *reply.headers]
@@ -102,7 +102,9 @@ class VaultGateway:
         start = {"type": "http.response.start", "status": reply.status, "headers": fields}
         await self._interceptor.outflow.send(send, len(body), start, {"type": "http.response.body", "body": body})
 
-    async def _serve(self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send) -> Answer | None:
+    async def _serve(
+        self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
+    ) -> VaultResponse | None:
         """Return the response, or None if it was already streamed."""
         method, path, source = scope["method"], path_of(scope["raw_path"]), (scope, headers)
         if path in SNAPSHOT_PATHS:
@@ -112,31 +114,33 @@ class VaultGateway:
         deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)
         parsed = _parse(scope, headers, path, b"" if deferred else body)
         if _wants_redirect(headers) and (leader := self._leader_address()):
-            return Answer(307, headers=((b"location", _location(leader, scope)),))
+            return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
             reply = partial(self._serve_large, body, partial(_parse, scope, headers, path))
             return await self._interceptor.serve(_entry(parsed), _call_of, source, reply, parsed)
         return await self._interceptor.serve(_entry(parsed), _call_of, source, self._serve_request, parsed)
 
     async def _body(self, receive: Receive, path: str) -> bytes:
-        return await whole_body(
+        return await receive_body(
             receive, self._interceptor.intake, _PROBE_BYTES_MAX if path in _UNCOUNTED else RECEIVED_BYTES_MAX
         )
 
     async def _serve_large(
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call
-    ) -> Answer:
+    ) -> VaultResponse:
         """Serve a request with a large body. head: the request without its body."""
         return await self._serve_request(*await self._bodies.parse(call, head.operation, head.path, body, parse))
 
-    async def _serve_request(self, parsed: VaultRequest, call: Call) -> Answer:
+    async def _serve_request(self, parsed: VaultRequest, call: Call) -> VaultResponse:
         if parsed.help:
             found = await self._handle(request_of(call, Operation.READ, HELP_PATH + parsed.path, {}))
-            return Answer(200, encoded({"help": "" if found.data is None else found.data["help"], "see_also": None}))
+            return VaultResponse(
+                200, encoded({"help": "" if found.data is None else found.data["help"], "see_also": None})
+            )
         if parsed.path == HEALTH_PATH and parsed.operation is Operation.READ:
             codes, data = split_query(parsed.data)
             health = await self._handle(request_of(call, Operation.READ, HEALTH_PATH, data))
-            return health_answer(as_vault_answers(HEALTH_PATH, health.data or {}), codes)
+            return health_response(adapt_fields(HEALTH_PATH, health.data or {}), codes)
         reads = parsed.operation is Operation.READ
         request = request_of(call, parsed.operation, parsed.path, parsed.data, lenient=True, as_stored=reads)
         try:
@@ -152,17 +156,17 @@ class VaultGateway:
             if error.details.get("kind") != "repeated" or parsed.path != UNSEAL_PATH:
                 raise
             status = await self._handle(request_of(call, Operation.READ, SEAL_STATUS_PATH))
-            return answer_of(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # a repeated share is not an error
+            return build_response(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # a repeated share is not an error
         if is_expensive(response):
             return await json_worker.run(_encode, response, parsed, call)
         return _encode(response, parsed, call)
 
-    async def _serve_unrouted(self, parsed: VaultRequest, call: Call, error: NotFound) -> Answer:
+    async def _serve_unrouted(self, parsed: VaultRequest, call: Call, error: NotFound) -> VaultResponse:
         """Respond to a path without a route, with the alternative if one is known.
 
         A known unsupported path does not get 404, which Vault's clients read as "nothing is stored yet".
         """
-        if why := why_absent(parsed.path):
+        if why := explain_unsupported(parsed.path):
             raise Unimplemented(why)
         try:
             mount = await self._handle(request_of(call, Operation.READ, MOUNTS_PATH + parsed.path))
@@ -171,12 +175,12 @@ class VaultGateway:
         if ((mount.data or {}).get("options") or {}).get("version") != "2":
             raise error
         hint = Response(warnings=(versioned_path_hint(parsed.operation),))
-        return answer_of(hint, parsed.operation, parsed.path, call.id)._replace(status=404)
+        return build_response(hint, parsed.operation, parsed.path, call.id)._replace(status=404)
 
 
-def _encode(response: Response, parsed: VaultRequest, call: Call) -> Answer:
-    response = in_order(with_token(parsed.path, response, parsed.data, call.token), parsed)
-    return answer_of(response, parsed.operation, parsed.path, call.id)
+def _encode(response: Response, parsed: VaultRequest, call: Call) -> VaultResponse:
+    response = sort_keys(with_token(parsed.path, response, parsed.data, call.token), parsed)
+    return build_response(response, parsed.operation, parsed.path, call.id)
 
 
 def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> VaultRequest:

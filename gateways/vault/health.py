@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.gateways.common.health import HEALTH_STATUS
-from holdfast.gateways.vault.responses import Answer, encoded
+from holdfast.gateways.vault.responses import VaultResponse, encoded
 from holdfast.proto.errors import InvalidArgument
 
 _CODES = {
@@ -28,7 +28,7 @@ def split_query(data: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]
     return chosen, {name: value for name, value in data.items() if name not in _NAMES}
 
 
-def health_answer(found: Mapping[str, Any], query: Mapping[str, Any]) -> Answer:
+def health_response(found: Mapping[str, Any], query: Mapping[str, Any]) -> VaultResponse:
     """Return the response for a node's state. query: the first result of `split_query`. Raises InvalidArgument."""
     state = found["state"]
     status = HEALTH_STATUS[state]
@@ -36,7 +36,7 @@ def health_answer(found: Mapping[str, Any], query: Mapping[str, Any]) -> Answer:
         status = _status(query, "activecode", HEALTH_STATUS["active"])
     else:
         status = _status(query, _CODES.get(state, ""), status)
-    return Answer(status, encoded(found))
+    return VaultResponse(status, encoded(found))
 
 
 def _is_true(value: Any) -> bool:

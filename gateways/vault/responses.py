@@ -9,13 +9,13 @@ import msgspec
 
 from holdfast.core.request import Operation, Response
 from holdfast.gateways.common.encoding import encode_envelope
-from holdfast.gateways.vault.differences import as_vault_answers
+from holdfast.gateways.vault.differences import adapt_fields
 from holdfast.gateways.vault.requests import VaultRequest
 
 JSON = b"application/json"
 
 
-class Answer(NamedTuple):
+class VaultResponse(NamedTuple):
     """An HTTP response. headers: in addition to those of every response."""
 
     status: int
@@ -24,20 +24,20 @@ class Answer(NamedTuple):
     content_type: bytes = JSON
 
 
-NOTHING = Answer(204)
-NOT_THERE = Answer(404, b'{"errors":[]}')
+NO_CONTENT = VaultResponse(204)
+NOT_FOUND = VaultResponse(404, b'{"errors":[]}')
 """Vault's response for a path that holds nothing. Its clients distinguish that from a path without a route."""
 
 _ACCESSORS = "auth/token/accessors"
 _DELETED = {"created_time", "custom_metadata", "deletion_time", "destroyed", "version"}
 
 
-def answer_of(response: Response, operation: Operation, path: str, request_id: str) -> Answer:
+def build_response(response: Response, operation: Operation, path: str, request_id: str) -> VaultResponse:
     """Translate core's response to an HTTP response."""
     data = response.data
     if (raw := response.raw) is not None:
         headers = tuple((name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in raw.headers)
-        return Answer(raw.status, raw.body, headers, raw.content_type.encode("latin-1"))
+        return VaultResponse(raw.status, raw.body, headers, raw.content_type.encode("latin-1"))
     if (
         data is None
         and response.stored_data is None
@@ -45,11 +45,11 @@ def answer_of(response: Response, operation: Operation, path: str, request_id: s
         and response.wrap_info is None
         and not (response.warnings or response.lease_id)
     ):
-        return NOT_THERE if operation in (Operation.READ, Operation.LIST) else NOTHING
+        return NOT_FOUND if operation in (Operation.READ, Operation.LIST) else NO_CONTENT
     if operation is Operation.LIST and data is not None and not data.get("keys", True):
-        return NOT_THERE
+        return NOT_FOUND
     if data is not None:
-        data = as_vault_answers(path, data)
+        data = adapt_fields(path, data)
     envelope: dict[str, Any] = {
         "request_id": request_id,
         "lease_id": response.lease_id,
@@ -63,10 +63,10 @@ def answer_of(response: Response, operation: Operation, path: str, request_id: s
     }
     if path.startswith("sys/") and data is not None:
         envelope = {**data, **envelope}  # early Vault clients read these at the top level
-    return Answer(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
+    return VaultResponse(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
 
 
-def in_order(response: Response, asked: VaultRequest) -> Response:
+def sort_keys(response: Response, asked: VaultRequest) -> Response:
     """Sort a list by name, as Vault does. Pages and token accessors keep their order, for `after`."""
     keys = None if response.data is None else response.data.get("keys")
     if asked.operation is not Operation.LIST or not isinstance(keys, list) or _is_paged(asked.data):

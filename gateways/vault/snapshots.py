@@ -8,10 +8,10 @@ from contextlib import aclosing
 from holdfast.core.request import Operation
 from holdfast.gateways.asgi import Receive, Send
 from holdfast.gateways.common.call import Call, request_of
-from holdfast.gateways.common.interceptor import Entry, in_step
+from holdfast.gateways.common.interceptor import Entry, with_stall_timeout
 from holdfast.gateways.common.snapshots import FORCE_PATH, SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
 from holdfast.gateways.vault.archive import Packer, unpacked
-from holdfast.gateways.vault.responses import NOTHING, Answer
+from holdfast.gateways.vault.responses import NO_CONTENT, VaultResponse
 from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented
 
 SNAPSHOT_PATHS = frozenset((SNAPSHOT_PATH, FORCE_PATH))
@@ -24,19 +24,19 @@ _HEADERS = [
 ]
 
 
-class CutOff(HoldfastError):
+class DownloadAborted(HoldfastError):
     """The download failed after its status was sent, so the stream must be aborted."""
 
 
 async def serve_snapshot(
     streams: SnapshotStreams, method: str, path: str, receive: Receive, send: Send, call: Call
-) -> Answer | None:
+) -> VaultResponse | None:
     """Return the response, or None if it was already streamed. Raises CutOff if the download is incomplete."""
     if method in ("POST", "PUT"):
         await streams.restore(
             request_of(call, Operation.UPDATE, path), unpacked(_parts(receive)), force=path == FORCE_PATH
         )
-        return NOTHING
+        return NO_CONTENT
     if method != "GET" or path != SNAPSHOT_PATH:
         raise Unimplemented("use GET to save a snapshot and POST to restore one")
     started, archive = False, Packer()
@@ -46,10 +46,12 @@ async def serve_snapshot(
                 if not started:
                     started = True
                     await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
-                await in_step(send({"type": "http.response.body", "body": archive.pack(made.data), "more_body": True}))
+                await with_stall_timeout(
+                    send({"type": "http.response.body", "body": archive.pack(made.data), "more_body": True})
+                )
     except HoldfastError as error:
         if started:
-            raise CutOff("the snapshot was truncated: save it again") from error
+            raise DownloadAborted("the snapshot was truncated: save it again") from error
         raise
     await send({"type": "http.response.body", "body": archive.end()})
     return None
@@ -58,7 +60,7 @@ async def serve_snapshot(
 async def _parts(receive: Receive) -> AsyncIterator[bytes]:
     more = True
     while more:
-        event = await in_step(receive())
+        event = await with_stall_timeout(receive())
         if event["type"] == "http.disconnect":
             raise Unavailable("the client disconnected before its snapshot was complete")
         more = event.get("more_body", False)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
-from holdfast.server.diagnose.node_status import Answer
+from holdfast.server.diagnose.node_status import NodeStatus
 
 CLOCK_S_WARN = 1.0
 LAG_MS_WARN = 60_000
@@ -28,7 +28,7 @@ def check_seals(context: Context) -> Iterator[Finding]:
         yield judge_seal(node_id, answer)
 
 
-def judge_seal(node_id: str, answer: Answer) -> Finding:
+def judge_seal(node_id: str, answer: NodeStatus) -> Finding:
     """Evaluate a node's seal status. A sealed node votes but serves no requests."""
     check = f"seal.{node_id}"
     if answer.problem:
@@ -54,7 +54,7 @@ def check_clocks(context: Context) -> Iterator[Finding]:
             yield judge_clock(node_id, answer)
 
 
-def judge_clock(node_id: str, answer: Answer) -> Finding:
+def judge_clock(node_id: str, answer: NodeStatus) -> Finding:
     """Evaluate clock skew. It does not affect consensus, but it affects certificates, token TTLs and logs."""
     ahead = answer.clock_ahead_s
     detail = (

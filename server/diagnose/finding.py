@@ -11,7 +11,7 @@ from pathlib import Path
 from holdfast.server import identity
 from holdfast.server.config import NodeConfig
 from holdfast.server.diagnose.locks import held_by_a_process
-from holdfast.server.diagnose.node_status import Answer, ask
+from holdfast.server.diagnose.node_status import NodeStatus, ask
 
 
 class Result(enum.StrEnum):
@@ -96,16 +96,16 @@ class Context:
         return (self.data_dir / identity.FILE).exists()
 
     @cached_property
-    def own_answer(self) -> Answer:
+    def own_answer(self) -> NodeStatus:
         """The status that this node reports, if it is running."""
         return self._ask(self.config.api.advertise)
 
     @cached_property
-    def answers(self) -> dict[str, Answer]:
+    def answers(self) -> dict[str, NodeStatus]:
         """The status that each peer reports, by node id."""
         return {peer.node_id: self._ask(peer.api_address) for peer in self.peers}
 
-    def _ask(self, address: str) -> Answer:
+    def _ask(self, address: str) -> NodeStatus:
         return ask(address, ca_file=Path(self.config.api.tls.ca_file), now_s=self.now_s, timeout_s=self.timeout_s)
 
 

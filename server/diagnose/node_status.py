@@ -18,7 +18,7 @@ _WELL = ("healthy", "unchecked")
 
 
 @dataclass(frozen=True)
-class Answer:
+class NodeStatus:
     """The status that a node reports.
 
     problem: why the query failed; empty on success.
@@ -39,12 +39,12 @@ class Answer:
     replication: Mapping[str, Any] = field(default_factory=dict)
 
 
-def ask(address: str, *, ca_file: Path, now_s: Callable[[], float], timeout_s: float) -> Answer:
+def ask(address: str, *, ca_file: Path, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
     """Query Health and SealStatus of the node at host:port."""
     try:
         credentials = grpc.ssl_channel_credentials(ca_file.read_bytes())
     except OSError as error:
-        return Answer(problem=f"the CA {ca_file} cannot be read: {error.strerror}")
+        return NodeStatus(problem=f"the CA {ca_file} cannot be read: {error.strerror}")
     with grpc.secure_channel(address, credentials) as channel:
         stub = SysServiceStub(channel)
         try:
@@ -53,10 +53,10 @@ def ask(address: str, *, ca_file: Path, now_s: Callable[[], float], timeout_s: f
             health = stub.Health(sys_pb2.HealthRequest(), timeout=timeout_s)
             after_s = now_s()
         except grpc.RpcError as error:
-            return Answer(problem=_problem(error.code()))
+            return NodeStatus(problem=_problem(error.code()))
         replication = _replication(channel, timeout_s) if seal.leader_id else {}
     half_s = (after_s - before_s) / 2
-    return Answer(
+    return NodeStatus(
         node_id=health.node_id,
         initialized=seal.initialized,
         sealed=seal.sealed,

@@ -18,7 +18,7 @@ from holdfast.server.pki import Authority
 
 
 @dataclass(frozen=True)
-class Place:
+class JoinEnvironment:
     """The information about the local node that the join paths need.
 
     cluster_ca: the CAs that authenticate peers (PEM).
@@ -38,7 +38,7 @@ class CaPaths:
     type = "cluster-ca"
     help = "The CA that signs the certificates of nodes that join with a join token."
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: JoinEnvironment) -> None:
         self._place = place
 
     def paths(self) -> Sequence[PathSpec]:

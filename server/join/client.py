@@ -49,7 +49,7 @@ class WrongCluster(FailedPrecondition):
 
 
 @dataclass(frozen=True)
-class Wanted:
+class JoinSettings:
     """The settings of the joining node.
 
     bind: the host to listen on; defaults to the host of each address.
@@ -80,7 +80,7 @@ class Wanted:
         }
 
 
-def join(token: JoinToken, wanted: Wanted, *, say: Callable[[str], None]) -> int:
+def join(token: JoinToken, wanted: JoinSettings, *, say: Callable[[str], None]) -> int:
     """Redeem the token and write the node's files. Return the log index at which the node became a member.
 
     Raises AlreadyExists if a file exists (before contacting the cluster), ConfigError if the resulting node.yaml would
@@ -112,7 +112,7 @@ def _request(key: ec.EllipticCurvePrivateKey, node_id: str) -> bytes:
 
 
 def _redeem_anywhere(
-    token: JoinToken, wanted: Wanted, certificate_request: bytes, say: Callable[[str], None]
+    token: JoinToken, wanted: JoinSettings, certificate_request: bytes, say: Callable[[str], None]
 ) -> pb.RedeemResponse:
     """Redeem the token at the first available address. An error about the token or the request is not retried."""
     last: HoldfastError | None = None
@@ -168,7 +168,7 @@ def _names(leaf: x509.Certificate) -> list[str]:
 
 
 def _redeem(
-    address: str, authority: bytes, token: JoinToken, wanted: Wanted, certificate_request: bytes
+    address: str, authority: bytes, token: JoinToken, wanted: JoinSettings, certificate_request: bytes
 ) -> pb.RedeemResponse:
     request = pb.RedeemRequest(
         secret=token.secret,
@@ -202,7 +202,7 @@ def _meaning(address: str, failure: Any) -> HoldfastError:
     return Unavailable(f"the call to {address} failed ({failure.code().name})")
 
 
-def _configuration(wanted: Wanted, cluster_name: str) -> str:
+def _configuration(wanted: JoinSettings, cluster_name: str) -> str:
     """Return the text of node.yaml. Certificate paths are relative to its folder."""
 
     def bind(address: str) -> str:

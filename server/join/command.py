@@ -60,7 +60,7 @@ def join(
     from holdfast.server.join import client
     from holdfast.server.join.join_token import decode
 
-    wanted = client.Wanted(node_id, config_dir, data_dir, cluster_address, api_address, bind, metrics_bind)
+    wanted = client.JoinSettings(node_id, config_dir, data_dir, cluster_address, api_address, bind, metrics_bind)
     index = client.join(decode(_given(join_token)), wanted, say=lambda text: click.echo(text, err=True))
     if style == "json":
         data = {"node_id": node_id, "index": index, "config_file": str(wanted.config_file)}

@@ -16,7 +16,7 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Overloaded, PermissionDenied
 from holdfast.server.config import parse_address
 from holdfast.server.join import join_token
-from holdfast.server.join.ca import CaPaths, Place, stored_authority
+from holdfast.server.join.ca import CaPaths, JoinEnvironment, stored_authority
 from holdfast.server.join.fields import (
     Hosts,
     address_of,
@@ -51,7 +51,7 @@ REDEEMED: Mapping[str, Field] = {
 """The parameters for redeeming a join token."""
 
 
-def join_mounts(place: Place) -> Sequence[SystemMount]:
+def join_mounts(place: JoinEnvironment) -> Sequence[SystemMount]:
     """Return the system mounts for joining."""
     ca, tokens, nodes, join = CaPaths(place), _Tokens(place), _Nodes(place), _Join(place)
     return [
@@ -68,7 +68,7 @@ class _Tokens:
     type = "join-token"
     help = "Join tokens for new nodes."
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: JoinEnvironment) -> None:
         self._place = place
 
     def paths(self) -> Sequence[PathSpec]:
@@ -162,7 +162,7 @@ class _Nodes:
     type = "join-node"
     help = "The nodes that were admitted to the cluster."
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: JoinEnvironment) -> None:
         self._place = place
 
     def paths(self) -> Sequence[PathSpec]:
@@ -228,7 +228,7 @@ class _Join:
     type = "join"
     help = "Admits a node that has a join token to the cluster."
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: JoinEnvironment) -> None:
         self._place = place
 
     def paths(self) -> Sequence[PathSpec]:

@@ -10,7 +10,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Conflict
 from holdfast.server.config import NodeConfig
 from holdfast.server.join import join_token
-from holdfast.server.join.ca import Place
+from holdfast.server.join.ca import JoinEnvironment
 from holdfast.server.join.engine import join_mounts
 from holdfast.server.join.records import NODES, PREFIX, StoredNode, decode, encode
 from holdfast.storage.barrier import Barrier
@@ -41,7 +41,7 @@ class Joining:
         tls = config.api.tls
         self.api_ca = join_token.issuer(Path(tls.cert_file).read_bytes(), Path(tls.ca_file).read_bytes())
         self.mounts = join_mounts(
-            Place(
+            JoinEnvironment(
                 cluster_name=config.cluster_name,
                 cluster_ca=Path(config.cluster.tls.ca_file).read_bytes(),
                 api_ca=self.api_ca,

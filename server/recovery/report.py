@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from holdfast.cluster.raft.recovery import Plan, Standing, Survivor
+from holdfast.cluster.raft.recovery import Plan, Survivor, SurvivorComparison
 from holdfast.server.recovery.data_folders import Recovered
 
 _GAP = "   "
@@ -112,7 +112,7 @@ def plan_text(plan: Plan) -> str:
     )
 
 
-def _row(standing: Standing) -> tuple[object, ...]:
+def _row(standing: SurvivorComparison) -> tuple[object, ...]:
     survivor = standing.survivor
     note = "" if survivor.vouched else "a new disk, not brought up to date"
     return (

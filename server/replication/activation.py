@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from holdfast.cluster.replication.records import Epoch, Mode, Site, Standing
+from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Site
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.common import http
 from holdfast.common.tls import client_context
@@ -40,14 +40,14 @@ class ActivationRequest(Redacted, frozen=True):
 
 class ActivationResponse(msgspec.Struct, frozen=True):
     """The primary's response. root_key: see key_transfer. keyring: shared by all clusters. site: the primary's.
-    upstream: see Standing. exported_keys: see `Keyring.export_keys`."""
+    upstream: see ReplicationState. exported_keys: see `Keyring.export_keys`."""
 
     root_key: bytes
     keyring: bytes
     epochs: tuple[Epoch, ...]
     site: Site
     secondary_id: str
-    upstream: Standing | None = None
+    upstream: ReplicationState | None = None
     exported_keys: bytes = b""
 
     def __repr__(self) -> str:

@@ -13,7 +13,7 @@ import structlog
 from holdfast.cluster.peer.tls import certificates
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.records import Mode, Secondary, Standing
+from holdfast.cluster.replication.records import Mode, ReplicationState, Secondary
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.source import check_secondary_level
 from holdfast.cluster.replication.takeover import taken_over
@@ -111,7 +111,7 @@ class Enrolment:
         )
         return base64.b64encode(pending.request.public_key).decode()
 
-    async def follow(self, token: SecondaryToken, mode: Mode, address: str = "") -> Standing:
+    async def follow(self, token: SecondaryToken, mode: Mode, address: str = "") -> ReplicationState:
         """Use the token, take over the keys, and follow. address: of the primary's API, in place of the token's."""
         if address.strip():
             token = msgspec.structs.replace(token, addresses=(_api_address(address),))

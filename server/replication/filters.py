@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
-from holdfast.cluster.replication.records import STANDING_KEY, Filter, Standing, encode
+from holdfast.cluster.replication.records import STANDING_KEY, Filter, ReplicationState, encode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME
@@ -171,7 +171,7 @@ def _check_unchanged(chosen: Filter, before: Layout, after: Layout) -> None:
         )
 
 
-def _with_standing(batch: Batch, standing: Standing, filters: Mapping[str, Filter], revision: int) -> Batch:
+def _with_standing(batch: Batch, standing: ReplicationState, filters: Mapping[str, Filter], revision: int) -> Batch:
     updated = standing.with_filters(filters)
     puts = () if updated == standing else (Put(STANDING_KEY, encode(updated)),)
     unchanged = Precondition(STANDING_KEY, revision)

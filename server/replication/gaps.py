@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.background.garbage_collection import scopes_after
-from holdfast.core.background.throttle import make_way
+from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_PATH
 from holdfast.storage.barrier import Barrier
@@ -44,7 +44,7 @@ async def find_gaps(consensus: Consensus, barrier: Barrier) -> Gaps:
     paths: list[str] = []
     prefixes: set[str] = set()
     for turn, scope in enumerate(await scopes_after(txn, None, NAMESPACES_MAX + 1), 1):
-        await make_way(turn)
+        await throttle(turn)
         record = await txn.get(scope.shared(MOUNTS_NAME))
         if record is None:
             paths.append(scope.path)

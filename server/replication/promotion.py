@@ -9,7 +9,7 @@ from typing import Any
 import structlog
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.records import Mode, Standing
+from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.replication.replication import Replication
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.replication.gaps import find_gaps
@@ -40,7 +40,7 @@ class Promoter:
         self._raft = raft
         self._barrier = barrier
 
-    async def promote(self, mode: Mode, *, force: bool) -> tuple[Standing, tuple[str, ...]]:
+    async def promote(self, mode: Mode, *, force: bool) -> tuple[ReplicationState, tuple[str, ...]]:
         """Promote this cluster, and return its new standing and the warnings. Raises FailedPrecondition if the latest
         readiness check failed, unless `force` is set."""
         result = self._readiness.result

@@ -8,7 +8,7 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import ConsensusStatus
 from holdfast.cluster.replication import unsent
-from holdfast.cluster.replication.records import Mode, Role, Secondary, Site, Standing
+from holdfast.cluster.replication.records import Mode, ReplicationState, Role, Secondary, Site
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import rfc3339_of
@@ -62,7 +62,7 @@ def _readiness(readiness: Readiness) -> dict[str, Any]:
 
 
 def _primary(
-    replication: Replication, standing: Standing, mode: Mode, consensus: ConsensusStatus, runtime: Runtime
+    replication: Replication, standing: ReplicationState, mode: Mode, consensus: ConsensusStatus, runtime: Runtime
 ) -> dict[str, Any]:
     shown = [_shown(replication, one, consensus, runtime) for one in standing.secondaries]
     return {
@@ -115,7 +115,7 @@ def _addresses(site: Site | None) -> list[str]:
     return [] if site is None else [f"https://{address}" for address in site.nodes.values()]
 
 
-def _secondary(replication: Replication, standing: Standing, runtime: Runtime) -> dict[str, Any]:
+def _secondary(replication: Replication, standing: ReplicationState, runtime: Runtime) -> dict[str, Any]:
     receiver = replication.receiver
     bookmark, progress = receiver.current, receiver.progress
     index = 0 if bookmark is None else bookmark.index

@@ -8,7 +8,7 @@ import msgspec
 
 from holdfast.cluster.seal.generate_root import RootStatus
 from holdfast.cluster.seal.key_policy import KeyPolicy
-from holdfast.cluster.seal.reencryption import Pass
+from holdfast.cluster.seal.reencryption import ReencryptionPass
 from holdfast.cluster.seal.rekey import RekeyStatus
 from holdfast.core.plugin import (
     Response,
@@ -80,7 +80,7 @@ def policy_answer(policy: KeyPolicy) -> dict[str, Any]:
     return {name: value for name, value in msgspec.structs.asdict(policy).items() if name != "interval_s"}
 
 
-def pass_answer(at: Pass) -> dict[str, Any]:
+def pass_answer(at: ReencryptionPass) -> dict[str, Any]:
     return {
         "target_term": at.target,
         "finished": bool(at.finished_ms),

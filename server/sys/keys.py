@@ -15,7 +15,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import key_policy, reencryption, reliable_commit, rotation, usage
 from holdfast.cluster.seal.generate_root import GenerateRoot, MakeToken
 from holdfast.cluster.seal.initialize import split_counts
-from holdfast.cluster.seal.recipients import checked
+from holdfast.cluster.seal.recipients import validate_recipients
 from holdfast.cluster.seal.rekey import NewShares, Rekey
 from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
@@ -203,7 +203,7 @@ class KeyPaths:
             raise InvalidArgument("use OpenPGP keys or age recipients, not both", field="age_recipients")
         kind, keys = next(((kind, keys) for kind, keys in kinds.items() if keys), ("", ()))
         shares, threshold = split_counts(ctx.data["secret_shares"] or len(keys), ctx.data["secret_threshold"])
-        recipients = checked(kind, keys, shares) if kind else None
+        recipients = validate_recipients(kind, keys, shares) if kind else None
         return rekey_answer(
             await self._rekey.init(
                 shares=shares,

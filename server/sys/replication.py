@@ -10,7 +10,7 @@ import msgspec
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import unsent
-from holdfast.cluster.replication.records import Mode, Standing
+from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.generate_root import GenerateRoot
@@ -432,7 +432,7 @@ class ReplicationPaths:
     def _status_of(self, mode: Mode) -> dict[str, Any]:
         return status_of(self._replication, self._readiness, self._raft.status(), self._runtime, mode)
 
-    def _changed(self, event: str, standing: Standing, mode: Mode = Mode.DR) -> Response:
+    def _changed(self, event: str, standing: ReplicationState, mode: Mode = Mode.DR) -> Response:
         self._event(f"replication_{event}", epoch=standing.epoch.number)
         return Response(data=self._status_of(mode))
 

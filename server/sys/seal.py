@@ -12,7 +12,7 @@ from typing import Any
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.initialize import split_counts
-from holdfast.cluster.seal.key_sender import Result as MemberResult
+from holdfast.cluster.seal.key_sender import UnsealResult as MemberResult
 from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.health import ProviderStatus
 from holdfast.cluster.seal.seal import SealManager

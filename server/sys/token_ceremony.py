@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from holdfast.cluster.seal.generate_root import GenerateRoot
-from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, checked
+from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.gateways.common.limits import SHARE_CHARS_MAX
@@ -61,7 +61,7 @@ class TokenCeremony:
         ]
 
     async def _begin(self, ctx: ActionContext) -> Response:
-        recipients = checked("pgp", [ctx.data["pgp_key"]], 1) if ctx.data["pgp_key"] else None
+        recipients = validate_recipients("pgp", [ctx.data["pgp_key"]], 1) if ctx.data["pgp_key"] else None
         return root_answer(await self._ceremony.init(otp=ctx.data["otp"], recipients=recipients))
 
     async def _status(self, ctx: ActionContext) -> Response:

@@ -20,7 +20,7 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.cluster import beat
-from holdfast.cluster.peer.stats import QuietLog
+from holdfast.cluster.peer.stats import RateLimitedLog
 from holdfast.core.request import Request
 
 PROBE_S = 0.05
@@ -61,8 +61,8 @@ class LoopLagMonitor:
         self._on_stall = on_stall
         self._route = route
         self._clock = clock
-        self._logs = defaultdict[int, QuietLog](
-            lambda: QuietLog(structlog.get_logger(__name__), clock=clock, interval_s=LOG_INTERVAL_S)
+        self._logs = defaultdict[int, RateLimitedLog](
+            lambda: RateLimitedLog(structlog.get_logger(__name__), clock=clock, interval_s=LOG_INTERVAL_S)
         )
         """By the binary logarithm of the lag, so that a short stall does not suppress the report of a long one."""
         self._timer: asyncio.TimerHandle | None = None

@@ -30,12 +30,12 @@ from holdfast.gateways.aws import signature
 from holdfast.gateways.azure import requests as azure_requests
 from holdfast.gateways.common import forms
 from holdfast.gateways.grpc import frames as grpc_frames
-from holdfast.gateways.vault import refusals as vault_refusals
+from holdfast.gateways.vault import errors as vault_refusals
 from holdfast.gateways.vault import requests as vault_requests
 from holdfast.proto.errors import HoldfastError, InvalidArgument, Unauthenticated, Unimplemented
 
 _NOW = datetime(2030, 1, 2, 3, 4, 5, tzinfo=UTC)
-_FACTS = usernames.Facts("display", "role", _NOW, bytes, {"Username": "user", "Password": "password"})
+_FACTS = usernames.TemplateData("display", "role", _NOW, bytes, {"Username": "user", "Password": "password"})
 _INVALID = (InvalidArgument,)
 
 
@@ -71,18 +71,18 @@ def _route_url(data: bytes) -> None:
     raw_path, _, query = data.partition(b"?")
     decoded = forms.unquote(raw_path).decode(errors="replace")
     login_page.is_login_page({"method": "GET", "path": decoded})
-    if azure_requests.is_azures(decoded):
+    if azure_requests.is_azure_path(decoded):
         azure_requests.path_of(raw_path)
         azure_requests.query_of(query)
     path = vault_requests.path_of(raw_path)
-    vault_refusals.refusal(Unauthenticated("no token"), path)
+    vault_refusals.error_response(Unauthenticated("no token"), path)
     for method in ("GET", "POST"):
         vault_requests.with_basic(vault_requests.parse_request(method, path, query, "", b""), "Basic YTpi")
 
 
 def _read_signature(data: bytes) -> None:
     headers = [(b"host", b"localhost"), (b"x-amz-date", b"20300102T030405Z"), (b"authorization", data)]
-    signature.signed("POST", b"/", b"", headers, b"", _NOW)
+    signature.parse_signature("POST", b"/", b"", headers, b"", _NOW)
 
 
 def _fill_ldif(text: str) -> None:
@@ -180,7 +180,7 @@ TARGETS = (
         ),
         1,
     ),
-    Target("hcl", _text(hcl.parse), (hcl.Misplaced, InvalidArgument), _HCL, 6, _HCL_SHAPES),
+    Target("hcl", _text(hcl.parse), (hcl.HclError, InvalidArgument), _HCL, 6, _HCL_SHAPES),
     Target("hcl-formatter", _text(policy_format.format_policy), (policy_format.NotHcl,), _HCL[:2], 20, _HCL_SHAPES),
     Target("policy", _text(rules.read), _INVALID, (_POLICY,), 8),
     Target(
@@ -193,7 +193,7 @@ TARGETS = (
     Target(
         "gcp-bindings",
         _text(bindings.read),
-        (hcl.Misplaced, InvalidArgument),
+        (hcl.HclError, InvalidArgument),
         (b'resource "//cloudresourcemanager.googleapis.com/projects/a" { roles = ["roles/viewer"] }\n',),
         6,
         (Shape(b"", b'resource "projects/a" { roles = 1 }\n'),),

@@ -12,7 +12,7 @@ from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
 from support.vault_server import vault_server
 
 from holdfast.auth import kerberos
-from holdfast.auth.kerberos import Judged, KerberosMethod
+from holdfast.auth.kerberos import KerberosMethod, TicketVerification
 from holdfast.auth.ldap import LdapMethod
 from holdfast.core.logins.lockout import THRESHOLD
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
@@ -210,7 +210,7 @@ async def test_kerberos_principals_of_one_entry_are_one_entity(rig: Rig, monkeyp
     )
     await rig.node.ask("update", "auth/kerberos/config/ldap", rig.config)
     realm = (await rig.node.ask("read", "auth/kerberos/config"))["service_account"].rpartition("@")[2]
-    tickets = iter([Judged(f"{name}@{realm}", name) for name in ("lovelace", "ada")])
+    tickets = iter([TicketVerification(f"{name}@{realm}", name) for name in ("lovelace", "ada")])
     monkeypatch.setattr(kerberos, "judged", lambda *_: next(tickets))
     first, second = [
         await rig.node.auth("auth/kerberos/login", {"authorization": "Negotiate eA=="}, token="") for _ in range(2)

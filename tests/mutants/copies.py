@@ -91,7 +91,7 @@ MUTANTS = (
     Mutant(
         "superseded_without_a_fence",
         "a write that was under way when another cluster was promoted is acknowledged, and in no list",
-        source("standing_changes"),
+        source("state_writer"),
         "        own[KEYRING_KEY] = keyring.value\n",
         "",
         (clusters("writes_that_are_under_way_when_a_primary_is_superseded_do_not_take_effect"),),
@@ -164,7 +164,7 @@ MUTANTS = (
         "half_a_copy_is_passed_on",
         "a secondary of a performance secondary takes half of a copy for a state",
         source("backlog"),
-        "                raise Torn\n",
+        "                raise InconsistentState\n",
         "                pass\n",
         (chains("what_a_performance_secondary_is_being_sent_goes_on_to_its_own_secondary_when_it_is_whole"),),
     ),

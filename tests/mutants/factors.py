@@ -68,7 +68,7 @@ MUTANTS = (
         "factors_approved_before_the_policy_changed",
         "an approval outlives a stricter policy",
         "core/pipeline/admission.py",
-        "            check_leave(call.settled, decisions, operation.value)\n",
+        "            check_authorization(call.settled, decisions, operation.value)\n",
         "            pass\n",
         _condition("a_write_happens_when_it_is_approved_and_by_what_holds_then"),
     ),
@@ -76,8 +76,9 @@ MUTANTS = (
         "factors_looser_rule_wins",
         "one policy without conditions takes away those of the others",
         "core/policy/acl.py",
-        "    if lacks := next((wanted for wanted in Wanted if wanted in missing), None):\n",
-        "    if (lacks := next((wanted for wanted in Wanted if wanted in missing), None)) and None not in missing:\n",
+        "    if lacks := next((wanted for wanted in UnmetCondition if wanted in missing), None):\n",
+        "    if (lacks := next((wanted for wanted in UnmetCondition if wanted in missing), None))"
+        " and None not in missing:\n",
         _condition("conditions_of_all_rules_on_a_path_hold_together"),
     ),
     Mutant(

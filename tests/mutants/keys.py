@@ -33,7 +33,7 @@ MUTANTS = (
     Mutant(
         "rollback_discards_the_newer_keyring",
         "what a secondary wrote during a copy is unreadable after its promotion",
-        "cluster/replication/standing_changes.py",
+        "cluster/replication/state_writer.py",
         "(*batch.puts, *retention.values())",
         "batch.puts",
         (keys("rolling_back_a_copy_loses_neither_the_keys_before_it_nor_those_it_brought"),),

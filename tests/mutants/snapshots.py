@@ -43,7 +43,7 @@ MUTANTS = (
         "chunk_checksum_not_compared",
         "what was damaged on the way is written",
         raft("snapshot_receiver"),
-        "        if check_of(chunk.offset, chunk.data) != chunk.check or last != bool(chunk.digest):",
+        "        if chunk_checksum(chunk.offset, chunk.data) != chunk.check or last != bool(chunk.digest):",
         "        if last != bool(chunk.digest):",
         (scene("fault_b8_damaged_snapshot"), unit("snapshots", "a_damaged_chunk_costs_the_session_and_nothing_else")),
     ),

@@ -18,7 +18,7 @@ from holdfast.cluster.raft.outbox import Outbox
 from holdfast.cluster.raft.quorum_contact import QuorumContact
 from holdfast.cluster.raft.reads import ReadRounds
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.seal.quorum_guard import QuorumWatch, Verdict
+from holdfast.cluster.seal.quorum_guard import QuorumWatch, WatchResult
 from holdfast.core.pipeline import idempotency
 from holdfast.proto.errors import Fatal
 from holdfast.server.disk import DiskRoom
@@ -73,7 +73,7 @@ def retried_requests_count_again(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_node_never_seals_itself(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(QuorumWatch, "observe", lambda watch, now_s, age_s, alone=False: Verdict.HOLD)
+    patch.setattr(QuorumWatch, "observe", lambda watch, now_s, age_s, alone=False: WatchResult.HOLD)
 
 
 def what_waited_in_a_socket_counts_as_contact(patch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from holdfast.core.audit import AuditEntry
-from holdfast.core.audit.entries import asker
+from holdfast.core.audit.entries import audit_caller
 
 
 def entry_of(line: bytes) -> AuditEntry:
@@ -28,7 +28,7 @@ def entry_of(line: bytes) -> AuditEntry:
         remote_address=request["remote_address"],
         forwarded_by=request["forwarded_from"],
         certificate=request.get("client_certificate_serial_number", ""),
-        asker=asker(
+        asker=audit_caller(
             token=auth["client_token"],
             accessor=auth["accessor"],
             display_name=auth["display_name"],

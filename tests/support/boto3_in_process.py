@@ -14,7 +14,7 @@ from support.core_node import CoreNode
 from support.gateway import Meter
 
 from holdfast.gateways.aws.gateway import AwsGateway
-from holdfast.gateways.aws.names import AwsPlaces
+from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.common.interceptor import Interceptor
 
 _NOWHERE = "http://127.0.0.1:9"
@@ -28,11 +28,11 @@ class _Body:
         yield self._content
 
 
-async def boto3_client(node: CoreNode, places: AwsPlaces | None = None) -> Callable[..., Awaitable[dict[str, Any]]]:
+async def boto3_client(node: CoreNode, places: AwsConfig | None = None) -> Callable[..., Awaitable[dict[str, Any]]]:
     """Calls operations by their names in boto3, as somebody who may do everything."""
     made = await node.ask("update", "auth/token/access-key", {"policies": ["root"]})
     interceptor = Interceptor(meter=Meter(), runtime=node.runtime)
-    places = places or AwsPlaces()
+    places = places or AwsConfig()
     gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, places, node.runtime.now)
     loop = asyncio.get_running_loop()
     client = boto3.session.Session(made["access_key_id"], made["secret_access_key"], region_name=places.region).client(

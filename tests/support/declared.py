@@ -36,7 +36,7 @@ from holdfast.engines.ssh import SshEngine
 from holdfast.engines.totp import TotpEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import InvalidArgument
-from holdfast.server.join.ca import Place
+from holdfast.server.join.ca import JoinEnvironment
 from holdfast.server.join.engine import join_mounts
 from holdfast.server.plugins import load
 
@@ -88,7 +88,7 @@ async def product(recorder: Recorder) -> CoreNode:
     devices = AuditDevices(
         {"file": FileDevice()}, node_id="node-1", runtime=Runtime(wall_clock=datetime(2026, 1, 1, tzinfo=UTC).timestamp)
     )
-    place = Place(cluster_name="test", cluster_ca=b"", api_ca=None, members=tuple)
+    place = JoinEnvironment(cluster_name="test", cluster_ca=b"", api_ca=None, members=tuple)
     node = await CoreNode(
         engines=[LeaseEngine(), TransitEngine(), TotpEngine(), SshEngine(), DatabaseEngine()],
         audit=AuditBroker([recorder]),

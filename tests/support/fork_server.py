@@ -165,8 +165,8 @@ def _main() -> None:
         os.environ.clear()
         os.environ.update(job["environment"])
         if _PATIENT in os.environ:
-            parts: Any = importlib.import_module("holdfast.server.parts")
-            parts.raft_timing = lambda config: raft_timing(config).with_election_timeout(8.0)
+            node: Any = importlib.import_module("holdfast.server.node")
+            node.raft_timing = lambda config: raft_timing(config).with_election_timeout(8.0)
         for sys.argv[1:] in job["commands"]:
             try:
                 main()

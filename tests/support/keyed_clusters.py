@@ -19,7 +19,7 @@ from holdfast.cluster.replication.takeover import taken_over
 from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.key_manager import KeyManager
 from holdfast.cluster.seal.key_policy import KeyPolicy
-from holdfast.cluster.seal.key_sender import Result
+from holdfast.cluster.seal.key_sender import UnsealResult
 from holdfast.cluster.seal.providers.wraps import Renewal
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.rekey import NewShares, Rekey
@@ -184,7 +184,7 @@ class KeyedCluster(ReplicatingCluster):
         async def no_wraps(_root_key: bytes) -> Renewal:
             return Renewal((), ())
 
-        async def no_members() -> list[Result]:
+        async def no_members() -> list[UnsealResult]:
             return []
 
         runtime = self.runtime("a")

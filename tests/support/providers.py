@@ -12,7 +12,7 @@ from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.contract import Binding, Health, Provider, ProviderError
 from holdfast.cluster.seal.providers.credentials import AgeCredentials, Credentials
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
-from holdfast.cluster.seal.providers.requests import Order
+from holdfast.cluster.seal.providers.requests import ProviderRequest
 from holdfast.cluster.seal.providers.wraps import Spec
 
 KEY = bytes(range(32))
@@ -49,7 +49,7 @@ class Vault:
         self.calls: list[str] = []
         self.given: list[bytes] = []
 
-    async def answer(self, order: Order) -> bytes:
+    async def answer(self, order: ProviderRequest) -> bytes:
         self.calls.append(order.operation)
         self.given.append(order.data)
         if self.gate is not None:
@@ -70,7 +70,7 @@ class Vaults:
     def __getitem__(self, name: str) -> Vault:
         return self.vaults.setdefault(name, Vault())
 
-    async def run(self, order: Order) -> bytes:
+    async def run(self, order: ProviderRequest) -> bytes:
         try:
             async with asyncio.timeout(self._timeout_s):
                 return await self[order.name].answer(order)
@@ -103,7 +103,7 @@ class ByProcess:
         return self._run("unwrap", blob, binding)
 
     def _run(self, operation: Literal["wrap", "unwrap"], data: bytes, binding: Binding) -> bytes:
-        order = Order(
+        order = ProviderRequest(
             name="one", type=self._kind, parameters=self._parameters, credentials=self._credentials,
             operation=operation, data=data, binding=binding,
         )  # fmt: skip

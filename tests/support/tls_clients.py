@@ -22,7 +22,7 @@ import ldap3
 from cryptography import x509
 from support.client_certificates import Authority, Held
 
-from holdfast.audit_devices.common.options import trusting
+from holdfast.audit_devices.common.options import tls_context
 from holdfast.auth.common import http_client, ldap_search
 from holdfast.cluster.seal.providers.azurekeyvault import AzureKeyVaultProvider
 from holdfast.cluster.seal.providers.contract import Binding
@@ -30,7 +30,7 @@ from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials
 from holdfast.cluster.seal.providers.transit import TransitProvider
 from holdfast.core.plugin.acting import NothingDone
 from holdfast.core.plugin.helpers import http_json as web
-from holdfast.core.plugin.helpers.ldap import Place, open_connection
+from holdfast.core.plugin.helpers.ldap import LdapEndpoint, open_connection
 from holdfast.server.snapshots import s3
 from holdfast.server.snapshots.snapshot_config import S3Settings
 
@@ -80,11 +80,11 @@ def _auth_method(port: int, ca: Path) -> None:
 
 def _ldaps_login(port: int, ca: Path) -> None:
     directory = ldap_search.Directory(url=f"ldaps://127.0.0.1:{port}", certificate=ca.read_text(), userdn="dc=example")
-    ldap_search.recognise(directory, "ada", "password")
+    ldap_search.authenticate_user(directory, "ada", "password")
 
 
 def _ldap_start_tls(port: int, ca: Path) -> None:
-    place = Place(url=f"ldap://127.0.0.1:{port}", starttls=True, certificate=ca.read_text())
+    place = LdapEndpoint(url=f"ldap://127.0.0.1:{port}", starttls=True, certificate=ca.read_text())
     connection = ldap3.Connection(ldap3.Server(place.url, get_info=ldap3.NONE), raise_exceptions=True)
     try:
         open_connection(connection, place)
@@ -97,7 +97,7 @@ def _ldap_start_tls(port: int, ca: Path) -> None:
 def _audit_device(port: int, ca: Path) -> None:
     with (
         socket.create_connection(("127.0.0.1", port)) as plain,
-        trusting(str(ca)).wrap_socket(plain, server_hostname="127.0.0.1") as secure,
+        tls_context(str(ca)).wrap_socket(plain, server_hostname="127.0.0.1") as secure,
     ):
         secure.sendall(b"entry")
         secure.recv(1)

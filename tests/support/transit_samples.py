@@ -15,8 +15,8 @@ from support.vault_transit import CONTEXT, GOLDEN, TEXT
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.conformance import Conformance, MemoryView, Sample
 from holdfast.engines.transit import TransitEngine
+from holdfast.engines.transit.key_creation import make
 from holdfast.engines.transit.key_types import TYPES
-from holdfast.engines.transit.making import make
 from holdfast.engines.transit.sealed import back_up
 from holdfast.engines.transit.store import save_wrapping_key
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound

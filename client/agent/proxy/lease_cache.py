@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from holdfast.client.agent.proxy.messages import Answer, Request, Unreachable
+from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable
 from holdfast.client.agent.secrets import RETRY_S
 from holdfast.client.renewal import RENEW_AT
 
@@ -54,7 +54,7 @@ class _CachedLease:
     """
 
     request: Request
-    response: Answer
+    response: ProxyResponse
     at_s: float
     owner: str = field(repr=False)
     namespace: str
@@ -70,10 +70,10 @@ class _CachedLease:
         self.due_s, self.ends_s = now_s + duration_s * RENEW_AT, now_s + duration_s
 
 
-class CachedAnswer(NamedTuple):
+class CachedResponse(NamedTuple):
     """A response and its age in the cache. `age_s` is None for a cache miss."""
 
-    response: Answer
+    response: ProxyResponse
     age_s: float | None = None
 
 
@@ -85,7 +85,9 @@ class LeaseCache:
     clock: returns seconds.
     """
 
-    def __init__(self, send: Callable[[Request], Answer], own: Callable[[], str], clock: Callable[[], float]) -> None:
+    def __init__(
+        self, send: Callable[[Request], ProxyResponse], own: Callable[[], str], clock: Callable[[], float]
+    ) -> None:
         self._send = send
         self._own = own
         self._clock = clock
@@ -96,7 +98,7 @@ class LeaseCache:
         self._renewing: threading.Thread | None = None
         self._closed = threading.Event()
 
-    def ask(self, request: Request) -> CachedAnswer:
+    def ask(self, request: Request) -> CachedResponse:
         """Return a cached or fresh response. Identical concurrent requests wait for the first. Raises Unreachable."""
         key, done = _key(request), threading.Event()
         with self._lock:
@@ -112,7 +114,7 @@ class LeaseCache:
             response = self._send(request)
             if response.status < 300:
                 self._consider(key, request, response)
-            return CachedAnswer(response)
+            return CachedResponse(response)
         finally:
             if before is done:
                 with self._lock:
@@ -157,11 +159,11 @@ class LeaseCache:
 
     # --- caching
 
-    def _lookup(self, key: bytes) -> CachedAnswer | None:
+    def _lookup(self, key: bytes) -> CachedResponse | None:
         entry, now = self._entries.get(key), self._clock()
-        return None if entry is None or now >= entry.ends_s else CachedAnswer(entry.response, now - entry.at_s)
+        return None if entry is None or now >= entry.ends_s else CachedResponse(entry.response, now - entry.at_s)
 
-    def _consider(self, key: bytes, request: Request, response: Answer) -> None:
+    def _consider(self, key: bytes, request: Request, response: ProxyResponse) -> None:
         """Cache the response if it is cacheable, or evict what the request revoked."""
         if (match := _REVOCATION.fullmatch(request.path)) and request.method in ("POST", "PUT", "DELETE"):
             self._revoked(match, request)
@@ -256,7 +258,7 @@ class LeaseCache:
         try:
             response = self._send(renewal)
         except Unreachable:
-            response = Answer(503)
+            response = ProxyResponse(503)
         now = self._clock()
         if (response.status >= 500 or response.status == 429) and now + RETRY_S < lease.ends_s:
             lease.due_s = now + RETRY_S  # still valid: retry when the cluster is back

@@ -36,7 +36,7 @@ class Request:
 
 
 @dataclass(frozen=True)
-class Answer:
+class ProxyResponse:
     """An HTTP response. `body` is an iterable of chunks if it is long or of unknown length."""
 
     status: int

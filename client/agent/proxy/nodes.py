@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.client.agent.proxy.messages import Answer, Request, Unreachable, header
+from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.retry import REQUEST_AGE_S_MAX
@@ -104,7 +104,7 @@ class Nodes:
         self._lock = threading.Lock()
         self._idle: dict[str, list[_Idle]] = {}
 
-    def send(self, request: Request) -> Answer:
+    def send(self, request: Request) -> ProxyResponse:
         """Return the response of the first available node. Raises Unreachable."""
         ends_s = self._clock() + self._patience_s
         pinned = request.path in _OF_ONE_NODE
@@ -145,7 +145,7 @@ class Nodes:
             for one in several:
                 one.connection.close()
 
-    def _ask(self, target: str, attempts: _Attempts, timeout_s: float) -> Answer:
+    def _ask(self, target: str, attempts: _Attempts, timeout_s: float) -> ProxyResponse:
         """Send the request to one node. Raises _Failed."""
         connection = self._taken(target) if attempts.id else None  # a reused connection may turn out to be closed
         sent = False
@@ -163,14 +163,14 @@ class Nodes:
             found = tuple((name, value) for name, value in response.getheaders() if name.lower() not in _HOP_BY_HOP)
             if response.length is None or response.length > WHOLE_BYTES_MAX:
                 sock.settimeout(None)
-                return Answer(response.status, found, _pieces(target, connection, response))
+                return ProxyResponse(response.status, found, _pieces(target, connection, response))
             body = response.read()
         except (OSError, http.client.HTTPException, ValueError) as problem:
             if connection is not None:
                 connection.close()
             raise _Failed(_reason(problem), sent=sent, lasts=isinstance(problem, UntrustedCertificate)) from None
         self._give_back(target, connection, closes=response.will_close)
-        return Answer(response.status, found, body)
+        return ProxyResponse(response.status, found, body)
 
     def _connect(self, target: str, timeout_s: float) -> http.client.HTTPSConnection:
         connection = http.client.HTTPSConnection(target, context=self._tls)
@@ -226,7 +226,7 @@ def _pieces(
         connection.close()
 
 
-def _is_sealed(answer: Answer) -> bool:
+def _is_sealed(answer: ProxyResponse) -> bool:
     """Return whether the response is Vault's error for a sealed node, which a retry does not fix."""
     return isinstance(answer.body, bytes) and b"Vault is sealed" in answer.body
 

@@ -11,12 +11,12 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import parse_qsl
 
-from holdfast.client.agent.proxy.lease_cache import CachedAnswer, LeaseCache
-from holdfast.client.agent.proxy.messages import Answer, Request, Unreachable, header
+from holdfast.client.agent.proxy.lease_cache import CachedResponse, LeaseCache
+from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.agent.proxy.metrics import Metrics
 from holdfast.client.agent.proxy.nodes import Nodes
 from holdfast.client.agent.proxy.server import Listener, refusal
-from holdfast.client.agent.proxy.settings import Lends, Listening, Proxying, is_loopback
+from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ListenerSettings, ProxySettings, is_loopback
 from holdfast.client.config import ClientConfig
 from holdfast.common.clock import elapsed_s
 
@@ -35,7 +35,7 @@ class Proxy:
 
     def __init__(
         self,
-        settings: Proxying,
+        settings: ProxySettings,
         config: ClientConfig,
         *,
         own: Callable[[], str],
@@ -44,7 +44,7 @@ class Proxy:
     ) -> None:
         self._settings = settings
         self._agents = own
-        self._own = own if settings.lends is not Lends.NEVER else str
+        self._own = own if settings.lends is not AutoAuthTokenMode.NEVER else str
         self._ended = ended
         self._quits = quits
         self._namespace = config.namespace if settings.prepends else ""
@@ -56,7 +56,7 @@ class Proxy:
             for at in settings.listeners:
                 self._listeners.append(Listener(at, self.serve))
                 log.info("listening on %s", at)
-                if settings.lends is not Lends.NEVER and _is_open(at):
+                if settings.lends is not AutoAuthTokenMode.NEVER and _is_open(at):
                     log.warning(
                         "anyone who can reach %s can use the agent's token: set tls_client_ca_file and"
                         " tls_require_and_verify_client_cert, or listen on 127.0.0.1",
@@ -66,7 +66,7 @@ class Proxy:
             self.close()
             raise
 
-    def serve(self, request: Request, at: Listening) -> Answer:
+    def serve(self, request: Request, at: ListenerSettings) -> ProxyResponse:
         """Handle a request from a listener. Raises Unreachable."""
         if request.path == "/agent/v1/metrics":
             return self._serve_metrics(request)
@@ -111,14 +111,14 @@ class Proxy:
     def _with_token(self, request: Request) -> Request:
         lends = self._settings.lends
         brings = request.token or header(request.headers, "authorization").lower().startswith("bearer ")
-        if lends is Lends.ALWAYS:
+        if lends is AutoAuthTokenMode.ALWAYS:
             others = tuple(pair for pair in request.headers if pair[0].lower() != "authorization")
             return replace(request, headers=others, token=self._own())
-        return replace(request, token=self._own()) if lends is Lends.MISSING and not brings else request
+        return replace(request, token=self._own()) if lends is AutoAuthTokenMode.MISSING and not brings else request
 
-    def _forward(self, request: Request) -> Answer:
+    def _forward(self, request: Request) -> ProxyResponse:
         try:
-            result = CachedAnswer(self._nodes.send(request)) if self._cache is None else self._cache.ask(request)
+            result = CachedResponse(self._nodes.send(request)) if self._cache is None else self._cache.ask(request)
         except Unreachable:
             self.metrics.count("proxy.error")
             raise
@@ -141,7 +141,7 @@ class Proxy:
         self.metrics.count("cache.hit")
         return response.with_headers(("X-Cache", "HIT"), ("Age", f"{result.age_s:.0f}"))
 
-    def _redact_agent_token(self, request: Request, response: Answer) -> Answer:
+    def _redact_agent_token(self, request: Request, response: ProxyResponse) -> ProxyResponse:
         """Remove the agent's token and accessor from a lookup or renewal response. Clients must not see them."""
         if (
             request.path not in _LOOKUPS
@@ -164,7 +164,7 @@ class Proxy:
 
     # --- the agent's own endpoints
 
-    def _serve_metrics(self, request: Request) -> Answer:
+    def _serve_metrics(self, request: Request) -> ProxyResponse:
         if request.method != "GET":
             return refusal(405)
         form = dict(parse_qsl(request.target.partition("?")[2])).get("format", "")
@@ -172,15 +172,15 @@ class Proxy:
         logged_in = bool(self._agents())
         if form == "prometheus" or (not form and scrapes):
             kind = "text/plain; version=0.0.4; charset=utf-8"
-            return Answer(200, (("Content-Type", kind),), self.metrics.as_text(authenticated=logged_in))
+            return ProxyResponse(200, (("Content-Type", kind),), self.metrics.as_text(authenticated=logged_in))
         if form:
             return refusal(400, 'format must be "prometheus", or omitted for JSON')
-        return Answer(200, _JSON, self.metrics.as_json(datetime.now(UTC), authenticated=logged_in))
+        return ProxyResponse(200, _JSON, self.metrics.as_json(datetime.now(UTC), authenticated=logged_in))
 
-    def _clear(self, request: Request) -> Answer:
+    def _clear(self, request: Request) -> ProxyResponse:
         """`{"type": "all" | "request_path" | "token" | "token_accessor" | "lease", "value": ..., "namespace": ...}`"""
         if self._cache is None or request.method not in ("POST", "PUT"):
-            return Answer(200)
+            return ProxyResponse(200)
         body = _object(request.body)  # an invalid body yields no type
         kind, value = str(body.get("type", "")), str(body.get("value", ""))
         if kind == "all":
@@ -193,31 +193,31 @@ class Proxy:
             self._cache.forget(path=value, namespace=str(body.get("namespace", "")).strip("/").removesuffix("root"))
         else:
             self._cache.forget(**{_CLEARED[kind]: value})
-        return Answer(200)
+        return ProxyResponse(200)
 
-    def _quit(self, request: Request, at: Listening) -> Answer:
+    def _quit(self, request: Request, at: ListenerSettings) -> ProxyResponse:
         if not at.quits:
-            return Answer(404)
+            return ProxyResponse(404)
         if request.method != "POST":
-            return Answer(405)
+            return ProxyResponse(405)
         threading.Timer(QUIT_AFTER_S, self._quits).start()  # after this response is sent
-        return Answer(200)
+        return ProxyResponse(200)
 
 
 QUIT_AFTER_S = 0.1
 
 _CLEARED = {"request_path": "path", "token": "token", "token_accessor": "accessor", "lease": "lease_id"}
 _JSON = (("Content-Type", "application/json"),)
-_NOT_FOUND = Answer(404, (("Content-Type", "text/plain; charset=utf-8"),), b"404 page not found\n")
+_NOT_FOUND = ProxyResponse(404, (("Content-Type", "text/plain; charset=utf-8"),), b"404 page not found\n")
 
 
-def _is_open(at: Listening) -> bool:
+def _is_open(at: ListenerSettings) -> bool:
     """Return whether other machines can use the listener without a client certificate."""
     verifies = at.tls is not None and bool(at.tls.client_ca_file)
     return not (at.path or at.metrics_only or verifies or is_loopback(at.host))
 
 
-def _is_invalid_token(response: Answer) -> bool:
+def _is_invalid_token(response: ProxyResponse) -> bool:
     """Return whether the response contains Vault's "invalid token" error."""
     return isinstance(response.body, bytes) and b"invalid token" in response.body
 

@@ -24,8 +24,8 @@ from typing import Any, Protocol
 from urllib.parse import quote
 
 from holdfast.client.agent import files
-from holdfast.client.agent.proxy.messages import Answer, Request, Unreachable
-from holdfast.client.agent.proxy.settings import Listening, ServerTls
+from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable
+from holdfast.client.agent.proxy.settings import ListenerSettings, ServerTls
 from holdfast.client.local_errors import LocalError
 
 log = logging.getLogger("holdfast.agent")
@@ -53,13 +53,13 @@ _VERSIONS = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 class Serves(Protocol):
     """A request handler. Raises Unreachable."""
 
-    def __call__(self, request: Request, at: Listening) -> Answer: ...
+    def __call__(self, request: Request, at: ListenerSettings) -> ProxyResponse: ...
 
 
 class Listener:
     """One listener. Raises LocalError if its address is in use or a TLS file cannot be loaded."""
 
-    def __init__(self, at: Listening, serves: Serves) -> None:
+    def __init__(self, at: ListenerSettings, serves: Serves) -> None:
         self.at = at
         self._tls = _context(at.tls)
         try:
@@ -236,7 +236,7 @@ class _Handler(BaseHTTPRequestHandler):
             raise _BadRequest(400, "the request body is truncated")
         return data
 
-    def _send(self, response: Answer) -> None:
+    def _send(self, response: ProxyResponse) -> None:
         self.send_response_only(response.status)
         for name, value in response.headers:
             self.send_header(name, value)
@@ -279,9 +279,9 @@ class _BadRequest(Exception):
         self.status = status
 
 
-def refusal(status: int, *why: str) -> Answer:
+def refusal(status: int, *why: str) -> ProxyResponse:
     """Return an error response in Vault's format."""
-    return Answer(status, (("Content-Type", "application/json"),), json.dumps({"errors": why}).encode() + b"\n")
+    return ProxyResponse(status, (("Content-Type", "application/json"),), json.dumps({"errors": why}).encode() + b"\n")
 
 
 def _is_served(path: str) -> bool:
@@ -312,7 +312,7 @@ def _context(tls: ServerTls | None) -> ssl.SSLContext | None:
     return context
 
 
-def check_tls(listeners: Iterable[Listening]) -> None:
+def check_tls(listeners: Iterable[ListenerSettings]) -> None:
     """Raise LocalError if any listener's TLS files cannot be loaded."""
     for at in listeners:
         _context(at.tls)

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
-from holdfast.client.agent.blocks import Block, Wrong, boolean, mode, text
+from holdfast.client.agent.blocks import Block, InvalidValue, boolean, mode, text
 
 
-class Lends(Enum):
+class AutoAuthTokenMode(Enum):
     """Which requests get the agent's token (`use_auto_auth_token`)."""
 
     NEVER = "never"
@@ -38,7 +38,7 @@ class ServerTls:
 
 
 @dataclass(frozen=True)
-class Listening:
+class ListenerSettings:
     """One listener.
 
     host, port: the address of a TCP listener.
@@ -65,15 +65,15 @@ class Listening:
 
 
 @dataclass(frozen=True)
-class Proxying:
+class ProxySettings:
     """The proxy's settings.
 
     keeps: cache leased secrets and tokens.
     prepends: prefix each request's namespace with the agent's.
     """
 
-    listeners: Sequence[Listening] = ()
-    lends: Lends = Lends.NEVER
+    listeners: Sequence[ListenerSettings] = ()
+    lends: AutoAuthTokenMode = AutoAuthTokenMode.NEVER
     keeps: bool = False
     prepends: bool = False
 
@@ -99,17 +99,17 @@ _LISTENER = {
 _TLS = ("cert_file", "key_file", "client_ca_file", "minimum", "maximum")
 
 
-def lends(value: Any) -> Lends:
+def lends(value: Any) -> AutoAuthTokenMode:
     """Parse `use_auto_auth_token`."""
     if isinstance(value, str) and value.lower() == "force":
-        return Lends.ALWAYS
+        return AutoAuthTokenMode.ALWAYS
     try:
-        return Lends.MISSING if boolean(value) else Lends.NEVER
-    except Wrong:
-        raise Wrong('true, false or "force"') from None
+        return AutoAuthTokenMode.MISSING if boolean(value) else AutoAuthTokenMode.NEVER
+    except InvalidValue:
+        raise InvalidValue('true, false or "force"') from None
 
 
-def proxying(top: Block) -> Proxying:
+def proxying(top: Block) -> ProxySettings:
     """Read the proxy's settings from the top-level block."""
     values: dict[str, Any] = {}
     for block in top.blocks("cache", most=1):
@@ -121,14 +121,14 @@ def proxying(top: Block) -> Proxying:
         )
         block.ends(*_CONSISTENCY_SETTINGS)
     listeners = [listener for block in top.blocks("listener") if (listener := _listener(block)) is not None]
-    return Proxying(listeners, **values)
+    return ProxySettings(listeners, **values)
 
 
 _CONSISTENCY_SETTINGS = ("enforce_consistency", "when_inconsistent")
 """Consistency settings, which are ignored because reads are always consistent."""
 
 
-def _listener(block: Block) -> Listening | None:
+def _listener(block: Block) -> ListenerSettings | None:
     values = block.settings(_LISTENER)
     more = {"metrics_only": values.get("role") == "metrics_only", "needs_header": values.get("needs_header", False)}
     for api_block in block.blocks("agent_api", most=1):
@@ -143,7 +143,7 @@ def _listener(block: Block) -> Listening | None:
         if not values.get("address"):
             block.refuse("address is missing: the path of the socket")
         owner = {name: values[name] for name in ("mode", "user", "group") if name in values}
-        return Listening(path=values.get("address", ""), tls=tls, **owner, **more)
+        return ListenerSettings(path=values.get("address", ""), tls=tls, **owner, **more)
     if kind != "tcp":
         block.refuse('type must be "tcp" or "unix"')
         return None
@@ -159,7 +159,7 @@ def _listener(block: Block) -> Listening | None:
         )
     elif tls is None and not values.get("plain"):
         block.refuse("set tls_cert_file and tls_key_file, or tls_disable = true")
-    return Listening(host=host, port=int(match[2]), tls=tls, **more)
+    return ListenerSettings(host=host, port=int(match[2]), tls=tls, **more)
 
 
 def _tls(block: Block, values: Mapping[str, Any]) -> ServerTls | None:

@@ -10,7 +10,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.metadata import metadata
-from holdfast.client.cli.kv.paths import Place, locate, locate_versioned, mount_and_path
+from holdfast.client.cli.kv.paths import SecretLocation, locate, locate_versioned, mount_and_path
 from holdfast.client.cli.kv.writes import delete_plain, list_plain, patch_secret, put_plain, show_plain
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
@@ -185,7 +185,7 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
     app.show(value, lambda: _secret_text(secret))
 
 
-def _not_found_hint(place: Place, typed: str) -> str:
+def _not_found_hint(place: SecretLocation, typed: str) -> str:
     """Return a hint for a path that has no secret."""
     part, _, below = place.name.partition("/")
     if part in ("data", "metadata") and below:

@@ -10,7 +10,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
-from holdfast.client.cli.kv.paths import Place, locate_versioned, mount_and_path
+from holdfast.client.cli.kv.paths import SecretLocation, locate_versioned, mount_and_path
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
 from holdfast.client.durations import format_duration, parse_duration
@@ -146,7 +146,7 @@ def patch(
 
 
 def _read_and_write(
-    app: App, client: Client, place: Place, changes: dict[str, Any], denial: PermissionDenied | Unimplemented
+    app: App, client: Client, place: SecretLocation, changes: dict[str, Any], denial: PermissionDenied | Unimplemented
 ) -> None:
     """Patch by reading and writing, for tokens without the "patch" capability and for older nodes.
 

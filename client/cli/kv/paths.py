@@ -31,7 +31,7 @@ def mount_and_path(mount: str, path: str, *, whole_mount: bool = False) -> tuple
 
 
 @dataclass(frozen=True)
-class Place:
+class SecretLocation:
     """The location of a secret.
 
     mount: the engine's mount path, which may have several segments.
@@ -49,12 +49,12 @@ class Place:
         return f"{self.mount}/{self.name}".rstrip("/")
 
 
-def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool = False) -> Place:
+def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool = False) -> SecretLocation:
     """Resolve a secret's location by looking up its mount. Raises LocalError like `mount_and_path`.
 
     If the token cannot see the mount, the location is guessed: the request will be denied anyway.
     """
-    guess = Place(*mount_and_path(mount, path, whole_mount=whole_mount))
+    guess = SecretLocation(*mount_and_path(mount, path, whole_mount=whole_mount))
     whole = f"{mount.strip('/')}/{path.strip('/')}".strip("/") if mount.strip("/") else guess.path
     try:
         with app.preparing(client) as reading:
@@ -72,10 +72,10 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
     if not name and not whole_mount:
         raise LocalError(f"{mount_path}/ is a mount. Append the path of a secret.", field="path")
     versioned = response["type"] == "kv" and (response.get("options") or {}).get("version") != "1"
-    return Place(mount_path, name, versioned)
+    return SecretLocation(mount_path, name, versioned)
 
 
-def locate_versioned(app: App, client: Client, mount: str, path: str) -> Place:
+def locate_versioned(app: App, client: Client, mount: str, path: str) -> SecretLocation:
     """Resolve a location like `locate`, and raise LocalError if the mount is not versioned."""
     place = locate(app, client, mount, path)
     if not place.versioned:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.cli.app import App
-from holdfast.client.cli.kv.paths import Place
+from holdfast.client.cli.kv.paths import SecretLocation
 from holdfast.client.cli.output import pairs, section
 from holdfast.client.cli.responses import envelope
 from holdfast.proto.errors import NotFound, PermissionDenied
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 _PAGE = 1000
 
 
-def put_plain(app: App, client: Client, place: Place, members: Mapping[str, Any]) -> None:
+def put_plain(app: App, client: Client, place: SecretLocation, members: Mapping[str, Any]) -> None:
     """Write a secret to a KV version 1 mount."""
     client.logical.write(place.path, members)
     app.say(f"Written. {place.mount}/ is not versioned, so any previous value was replaced.")
 
 
-def show_plain(app: App, client: Client, place: Place, field: str) -> None:
+def show_plain(app: App, client: Client, place: SecretLocation, field: str) -> None:
     """Read and print a secret from a KV version 1 mount."""
     response = client.logical.read(place.path)
     data = response.data or {}
@@ -35,7 +35,7 @@ def show_plain(app: App, client: Client, place: Place, field: str) -> None:
     app.show(envelope(response, data), lambda: f"{heading}\n{text}")
 
 
-def list_plain(client: Client, place: Place, *, recursive: bool, filtered: bool) -> Iterator[str]:
+def list_plain(client: Client, place: SecretLocation, *, recursive: bool, filtered: bool) -> Iterator[str]:
     """Yield the keys under a path of a KV version 1 mount, fetching them in pages."""
     parameters: dict[str, Any] = {"limit": _PAGE, "recursive": recursive, "filtered": filtered}
     while True:
@@ -50,7 +50,7 @@ def list_plain(client: Client, place: Place, *, recursive: bool, filtered: bool)
         parameters["after"] = keys[-1]
 
 
-def delete_plain(app: App, client: Client, place: Place) -> None:
+def delete_plain(app: App, client: Client, place: SecretLocation) -> None:
     """Delete a secret from a KV version 1 mount."""
     client.logical.delete(place.path)
     app.say("Permanently deleted.")
@@ -64,7 +64,7 @@ if TYPE_CHECKING:
 
 
 def patch_secret(
-    app: App, client: Client, place: Place, changes: Mapping[str, Any], *, cas: int | None, method: str | None
+    app: App, client: Client, place: SecretLocation, changes: Mapping[str, Any], *, cas: int | None, method: str | None
 ) -> KvVersion:
     """Merge `changes` into the current version. `method` is "patch", "rw", or None to try both in that order."""
     if method != "rw":
@@ -80,7 +80,9 @@ def patch_secret(
     return _read_and_write(app, client, place, changes, cas)
 
 
-def _read_and_write(app: App, client: Client, place: Place, changes: Mapping[str, Any], cas: int | None) -> KvVersion:
+def _read_and_write(
+    app: App, client: Client, place: SecretLocation, changes: Mapping[str, Any], cas: int | None
+) -> KvVersion:
     """Patch with a read and a check-and-set write. Raises Conflict after a concurrent write."""
     with app.preparing(client) as reading:
         secret = reading.kv.get(place.name, mount=place.mount)

@@ -14,7 +14,7 @@ from holdfast.client.cli.errors import EXIT_REMOTE
 
 if TYPE_CHECKING:
     from holdfast.client.cli.migrate.output import ProgressLine
-    from holdfast.client.migration.cloud import Names
+    from holdfast.client.migration.cloud import CloudSelection
     from holdfast.client.migration.model import Source
 
 TIMEOUT_S = 120.0
@@ -189,10 +189,10 @@ def azure(app: App, source: str, text_field: str, options: MigrateOptions) -> in
         return _run(app, AzureSource(client, _names(options, text_field)), options)
 
 
-def _names(options: MigrateOptions, text_field: str) -> Names:
-    from holdfast.client.migration.cloud import Names
+def _names(options: MigrateOptions, text_field: str) -> CloudSelection:
+    from holdfast.client.migration.cloud import CloudSelection
 
-    return Names(options.path, options.to or "secret", options.exclude, text_field)
+    return CloudSelection(options.path, options.to or "secret", options.exclude, text_field)
 
 
 def _run(app: App, source: Source, options: MigrateOptions, line: ProgressLine | None = None) -> int:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, tell
 from holdfast.client.cli.output import table
 from holdfast.client.cli.status import status_facts, status_text
@@ -167,7 +167,7 @@ def _ceremony_text(ceremony: ClusterUnseal) -> str:
 
 
 @operator.command(context_settings=SETTINGS)
-@unasked_option
+@ignored_yes_option
 @pass_app
 def seal(app: App) -> None:
     """Seal the node.

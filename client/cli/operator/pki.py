@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.output import pairs
 from holdfast.client.cli.text import decoded, without_mark
 from holdfast.client.local_errors import LocalError
@@ -62,7 +62,7 @@ def show(app: App) -> None:
 
 
 @pki.command("forget-ca", context_settings=SETTINGS)
-@unasked_option
+@ignored_yes_option
 @pass_app
 def forget_ca(app: App) -> None:
     """Remove the CA's private key from the cluster.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.operator.raft_autopilot import autopilot, why_unreached
 from holdfast.client.cli.operator.raft_join import become_node, how_to_join, joining_options
@@ -121,7 +121,7 @@ def list_peers(app: App) -> None:
 @raft.command("remove-peer", context_settings=SETTINGS)
 @click.argument("node_id", shell_complete=completers.peers)
 @click.option("--force", is_flag=True, help="Remove the node even if writes then stall until other nodes catch up.")
-@unasked_option
+@ignored_yes_option
 @pass_app
 def remove_peer(app: App, node_id: str, *, force: bool) -> None:
     """Permanently remove a node from the cluster.

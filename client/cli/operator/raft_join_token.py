@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.output import table
 
 _TOKENS, _NODES = "sys/join-token", "sys/join-node"
@@ -114,7 +114,7 @@ def trust(app: App, node_id: str, withdraw: bool) -> None:  # noqa: FBT001
 
 @join_token.command(context_settings=SETTINGS)
 @click.argument("node_id")
-@unasked_option
+@ignored_yes_option
 @pass_app
 def forget(app: App, node_id: str) -> None:
     """Allow a node ID to join with a token again.

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, unasked_option
+from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.errors import EXIT_REMOTE
@@ -77,7 +77,7 @@ def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ..
 
 @seal_provider.command(context_settings=SETTINGS)
 @click.argument("name", shell_complete=completers.seal_providers)
-@unasked_option
+@ignored_yes_option
 @pass_app
 def remove(app: App, name: str) -> None:
     """Remove an auto-unseal provider.

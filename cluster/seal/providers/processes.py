@@ -22,14 +22,14 @@ import msgspec
 
 from holdfast.cluster.seal.providers.contract import CALL_TIMEOUT_S, Health, ProviderError
 from holdfast.cluster.seal.providers.refused_credentials import RefusedCredentials
-from holdfast.cluster.seal.providers.requests import Answer, Order
+from holdfast.cluster.seal.providers.requests import ProviderRequest, ProviderResponse
 from holdfast.storage.decoding import MALFORMED
 
 WORKER = "holdfast.cluster.seal.providers.worker"
 KILL_WAIT_S = 1.0
 ANSWER_BYTES_MAX = 32 * 1024
 _orders = msgspec.msgpack.Encoder()
-_answers = msgspec.msgpack.Decoder(Answer)
+_answers = msgspec.msgpack.Decoder(ProviderResponse)
 
 
 class ProviderProcesses:
@@ -44,7 +44,7 @@ class ProviderProcesses:
         self._turns: dict[str, asyncio.Lock] = {}
         self._spent = RefusedCredentials(memory)
 
-    async def run(self, order: Order) -> bytes:
+    async def run(self, order: ProviderRequest) -> bytes:
         name = order.name
         try:
             async with asyncio.timeout(self._timeout_s), self._turns.setdefault(name, asyncio.Lock()):
@@ -73,7 +73,7 @@ class ProviderProcesses:
             self._turns.pop(name)
         self._spent.keep(names)
 
-    async def _process(self, order: Order) -> tuple[Answer | None, int]:
+    async def _process(self, order: ProviderRequest) -> tuple[ProviderResponse | None, int]:
         """Run the worker on a request. Return its response (None if malformed) and its exit code."""
         ours, theirs = os.pipe()
         try:

@@ -15,7 +15,7 @@ from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.storage.redacted import Redacted
 
 
-class Order(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class ProviderRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A request for one provider call. `spent` is as in ProviderError, and `seconds` is the timeout."""
 
     name: str
@@ -29,10 +29,10 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     seconds: float = 0.0
 
     def __repr__(self) -> str:
-        return f"<Order {self.operation} by {self.name}>"
+        return f"<ProviderRequest {self.operation} by {self.name}>"
 
 
-class Answer(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class ProviderResponse(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The worker's response. On failure `data` is None, and the other fields describe the ProviderError."""
 
     data: bytes | None = None
@@ -50,7 +50,7 @@ class Answer(Redacted, frozen=True, kw_only=True, forbid_unknown_fields=True):
 class ProviderCalls(Protocol):
     """Executes provider calls. Implemented by `ProviderProcesses` and by test doubles."""
 
-    async def run(self, order: Order) -> bytes:
+    async def run(self, order: ProviderRequest) -> bytes:
         """Return the wrapped or unwrapped data, within a deadline. Raises ProviderError."""
         ...
 

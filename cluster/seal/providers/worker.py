@@ -16,31 +16,31 @@ import msgspec
 from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.process_hardening import guard_memory, own_output
-from holdfast.cluster.seal.providers.requests import Answer, Order
+from holdfast.cluster.seal.providers.requests import ProviderRequest, ProviderResponse
 
 _SPARE_S = 2
 
 
-def carry_out(order: Order) -> Answer:
+def call_provider(order: ProviderRequest) -> ProviderResponse:
     """Call the provider, and convert any exception into an error response."""
     try:
         provider = TYPES[order.type].open(order.parameters, order.credentials, order.spent)
         call = provider.wrap if order.operation == "wrap" else provider.unwrap
-        return Answer(data=call(order.data, order.binding))
+        return ProviderResponse(data=call(order.data, order.binding))
     except ProviderError as error:
-        return Answer(health=error.health, message=error.message, spent=error.spent)
+        return ProviderResponse(health=error.health, message=error.message, spent=error.spent)
     except Exception as error:  # noqa: BLE001 - see above; its text might quote what it was given
         message = f"the provider failed unexpectedly ({type(error).__name__})"
-        return Answer(health=Health.FAILED, message=message)
+        return ProviderResponse(health=Health.FAILED, message=message)
 
 
 def main() -> None:
     """Read a request, execute it, write the response and exit."""
     guard_memory()
-    order = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Order)
+    order = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=ProviderRequest)
     signal.alarm(math.ceil(order.seconds) + _SPARE_S)  # exit even if the node died and cannot kill this process
     out = own_output()
-    out.write(msgspec.msgpack.encode(carry_out(order)))
+    out.write(msgspec.msgpack.encode(call_provider(order)))
     out.close()
     os._exit(0)  # skip unloading libraries, which may crash after the response is sent
 

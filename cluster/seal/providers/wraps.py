@@ -32,7 +32,7 @@ from holdfast.cluster.seal.providers.records import (
     ProviderList,
     ProviderRecord,
 )
-from holdfast.cluster.seal.providers.requests import Order, ProviderCalls
+from holdfast.cluster.seal.providers.requests import ProviderCalls, ProviderRequest
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SEAL_TYPE, SealManager
 from holdfast.proto.errors import (
@@ -232,7 +232,7 @@ class ProviderWraps:
             raise ProviderError(
                 Health.MISCONFIGURED, "this version does not support the provider's type; run a newer version"
             )
-        order = Order(
+        order = ProviderRequest(
             name=binding.name,
             type=binding.type,
             parameters=dict(parameters),

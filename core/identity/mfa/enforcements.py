@@ -11,7 +11,7 @@ from holdfast.core.identity import fields
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory, new_id
 from holdfast.core.identity.mfa.methods import store
-from holdfast.core.identity.mfa.settings import Enforcement, Standing, settings_of
+from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcement, settings_of
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Texts
@@ -68,7 +68,7 @@ class EnforcementPaths:
         before = settings.enforcements.get(name) or Enforcement(id=new_id(ctx.random_bytes), name=name, methods=())
         changes = {_RECORD_FIELDS[parameter]: value for parameter, value in ctx.data.items() if value is not None}
         enforcement = msgspec.structs.replace(before, **changes)
-        methods = (await Standing.of(tree, ctx.scope)).methods
+        methods = (await EffectiveMfaSettings.of(tree, ctx.scope)).methods
         if not enforcement.methods or not set(enforcement.methods) <= methods.keys():
             raise InvalidArgument(
                 "mfa_method_ids must contain IDs of existing MFA methods: see identity/mfa/method",

@@ -70,7 +70,7 @@ def put(view: StorageView, entity_id: str, method_id: str, factor: Factor) -> No
     view.put(factor_path(entity_id, method_id), msgspec.msgpack.encode(factor))
 
 
-async def prove(view: StorageView, entity_id: str, method: Method, code: str, now: datetime) -> bool:
+async def verify_code(view: StorageView, entity_id: str, method: Method, code: str, now: datetime) -> bool:
     """Verify an entity's code and return whether it is correct. A failure is counted in the view, which must be
     committed.
 

@@ -19,8 +19,8 @@ from holdfast.core.identity.login import entities_of_aliases
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.codes import Codes, from_payload
-from holdfast.core.identity.mfa.methods import enrolled
-from holdfast.core.identity.mfa.settings import Enforcement, Method, Standing
+from holdfast.core.identity.mfa.methods import enroll
+from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcement, Method
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import Mount, mount_table
@@ -69,7 +69,7 @@ _VALIDATE: Mapping[str, Field] = {
 }
 
 
-class LoginAt(NamedTuple):
+class LoginOrigin(NamedTuple):
     """The origin of a login: the auth mount and its path, the request path, the namespace and the supplied MFA codes.
 
     waiting: the ID of the pending login that this continues, if any.
@@ -83,7 +83,7 @@ class LoginAt(NamedTuple):
     waiting: str = ""
 
     def __repr__(self) -> str:
-        return f"<LoginAt {self.mount_path}>"  # the pending login's ID is a credential
+        return f"<LoginOrigin {self.mount_path}>"  # the pending login's ID is a credential
 
 
 class _Pending(msgspec.Struct, frozen=True, kw_only=True):
@@ -110,10 +110,10 @@ class _Pending(msgspec.Struct, frozen=True, kw_only=True):
         return now >= self.created + timedelta(seconds=KEPT_S)
 
 
-async def second_factor(
+async def enforce_login_mfa(
     txn: Transaction,
     login: Login,
-    at: LoginAt,
+    at: LoginOrigin,
     entity_id: str,
     identity: EntityPolicies,
     *,
@@ -125,7 +125,7 @@ async def second_factor(
     Otherwise return the response to send instead: the MFA requirement, or the rejection of a wrong code. Raises
     PermissionDenied.
     """
-    settings = await Standing.of(txn, at.scope)
+    settings = await EffectiveMfaSettings.of(txn, at.scope)
     groups, entity_ids = {group.id for group in identity.subject.groups}, {entity_id}
     if any(item.entities for item in settings.enforcements()):
         entity = await Directory(txn.view(identity_prefix(at.scope))).entity(entity_id)
@@ -160,15 +160,15 @@ async def second_factor(
                 f" {' or '.join(method.shown for method in methods) or 'a deleted method: ask an operator'}"
             )
         method, code = supplied[0]
-        if not await factors.prove(view, await _owner(view, owners, method.id) or entity_id, method, code, now):
-            return Response(refusal=WRONG)
+        if not await factors.verify_code(view, await _owner(view, owners, method.id) or entity_id, method, code, now):
+            return Response(refusal=WRONG_CODE_MESSAGE)
         proven.add(method.id)
     _delete_pending(txn, at)
     return None
 
 
 async def _other_subjects(
-    directory: Directory, login: Login, at: LoginAt, entity_id: str
+    directory: Directory, login: Login, at: LoginOrigin, entity_id: str
 ) -> dict[str, tuple[set[str], set[str]]]:
     """Map each other entity of the person to what enforcements may name: its entity ids and its group ids."""
     subjects = {}
@@ -187,15 +187,15 @@ async def _owner(view: StorageView, entity_ids: Sequence[str], method_id: str) -
     return ""
 
 
-def _delete_pending(txn: Transaction, at: LoginAt) -> None:
+def _delete_pending(txn: Transaction, at: LoginOrigin) -> None:
     if at.waiting:
         txn.view(PENDING_PREFIX).delete(at.waiting)
 
 
-WRONG = "permission denied: failed to validate: the MFA code is wrong"
+WRONG_CODE_MESSAGE = "permission denied: failed to validate: the MFA code is wrong"
 
 
-def _methods(enforcement: Enforcement, settings: Standing) -> Sequence[Method]:
+def _methods(enforcement: Enforcement, settings: EffectiveMfaSettings) -> Sequence[Method]:
     available = settings.methods
     return [available[id_][1] for id_ in enforcement.methods if id_ in available]
 
@@ -203,9 +203,9 @@ def _methods(enforcement: Enforcement, settings: Standing) -> Sequence[Method]:
 async def _store_pending(
     txn: Transaction,
     login: Login,
-    at: LoginAt,
+    at: LoginOrigin,
     ways: Mapping[str, Sequence[Method]],
-    settings: Standing,
+    settings: EffectiveMfaSettings,
     entity_ids: Sequence[str],
     *,
     now: datetime,
@@ -254,7 +254,7 @@ async def _store_pending(
 
 
 async def _describe_method(
-    view: StorageView, entity_ids: Sequence[str], method: Method, settings: Standing
+    view: StorageView, entity_ids: Sequence[str], method: Method, settings: EffectiveMfaSettings
 ) -> dict[str, Any]:
     """Describe an acceptable MFA method. view: the identity store."""
     supplied = {"type": "totp", "id": method.id, "uses_passcode": True, "name": method.name}
@@ -262,7 +262,9 @@ async def _describe_method(
     return supplied | ({"self_enrollment_enabled": True} if enrols else {})
 
 
-async def _is_enrolled(view: StorageView, entity_ids: Sequence[str], method: Method, settings: Standing) -> bool:
+async def _is_enrolled(
+    view: StorageView, entity_ids: Sequence[str], method: Method, settings: EffectiveMfaSettings
+) -> bool:
     """Return whether a person is enrolled in a method or in an alternative that an enforcement accepts.
 
     If so, self-enrollment is denied, so that a stolen password is not enough to add a factor.
@@ -283,7 +285,7 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     id_ = ctx.data["mfa_request_id"]
     pending, scope = await _load_pending(tree, id_, ctx.now)
-    settings = await Standing.of(tree, scope)
+    settings = await EffectiveMfaSettings.of(tree, scope)
     method = settings.method(ctx.data["mfa_method_id"])
     view = tree.view(identity_prefix(scope))
     entity = await Directory(view).moved(pending.entity_id)
@@ -293,7 +295,7 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
         raise PermissionDenied(
             "permission denied: you are already enrolled: provide a code for your existing MFA method"
         )
-    return Response(data=enrolled(view, method, entity, ctx.random_bytes))
+    return Response(data=enroll(view, method, entity, ctx.random_bytes))
 
 
 def mfa_mounts() -> Sequence[SystemMount]:
@@ -316,7 +318,7 @@ async def _validate(ctx: HandlerContext, tree: StorageView) -> Response:
     codes = from_payload(ctx.data["mfa_payload"])
     if not codes:
         raise PermissionDenied("permission denied: mfa_payload contains no code")
-    return Response(login=pending.login, login_at=LoginAt(matched[1], matched[0], pending.path, scope, codes, id_))
+    return Response(login=pending.login, login_at=LoginOrigin(matched[1], matched[0], pending.path, scope, codes, id_))
 
 
 async def _load_pending(txn: Transaction, id_: str, now: datetime) -> tuple[_Pending, Scope]:

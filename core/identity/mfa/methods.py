@@ -11,7 +11,7 @@ from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory, new_id
 from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.factors import Factor
-from holdfast.core.identity.mfa.settings import SETTINGS_NAME, Method, Settings, Standing, settings_of
+from holdfast.core.identity.mfa.settings import SETTINGS_NAME, EffectiveMfaSettings, Method, Settings, settings_of
 from holdfast.core.identity.records import Entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
@@ -202,14 +202,14 @@ async def _own_method(ctx: HandlerContext, txn: Transaction) -> Method:
 
 async def _read(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    effective = await Standing.of(tree, ctx.scope)
+    effective = await EffectiveMfaSettings.of(tree, ctx.scope)
     method = effective.method(ctx.fields["id"])
     if method is None:
         raise NotFound("no such method: see identity/mfa/method")
     return Response(data=_to_response(method, effective))
 
 
-def _to_response(method: Method, effective: Standing) -> dict[str, Any]:
+def _to_response(method: Method, effective: EffectiveMfaSettings) -> dict[str, Any]:
     scope = effective.methods[method.id][0]
     parameters = _to_parameters(method)
     name = parameters.pop("method_name")
@@ -219,7 +219,7 @@ def _to_response(method: Method, effective: Standing) -> dict[str, Any]:
 
 async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    effective = await Standing.of(tree, ctx.scope)
+    effective = await EffectiveMfaSettings.of(tree, ctx.scope)
     key_info = {id_: _to_response(method, effective) for id_, (_, method) in effective.methods.items()}
     return Response(data={"keys": list(key_info), "key_info": key_info})
 
@@ -246,10 +246,10 @@ async def _generate_for(ctx: HandlerContext, tree: StorageView, entity_id: str) 
     if await factors.load(view, entity.id, method.id) is not None:
         message = f'Entity already has a secret for MFA method "{method.name}"'  # Vault's wording
         return Response(warnings=(f"{message}: delete it first (admin-destroy), then generate a new one",))
-    return Response(data=enrolled(view, method, entity, ctx.random_bytes))
+    return Response(data=enroll(view, method, entity, ctx.random_bytes))
 
 
-def enrolled(view: StorageView, method: Method, entity: Entity, random_bytes: Callable[[int], bytes]) -> dict[str, str]:
+def enroll(view: StorageView, method: Method, entity: Entity, random_bytes: Callable[[int], bytes]) -> dict[str, str]:
     """Generate and store an entity's TOTP secret, and return the data for its authenticator app."""
     account = entity.aliases[0].name if entity.aliases else entity.name
     key = Key(
@@ -275,7 +275,7 @@ async def _destroy(ctx: HandlerContext, tree: StorageView) -> Response:
 async def _resolve(ctx: HandlerContext, tree: StorageView, entity_id: str) -> tuple[StorageView, Method, Entity]:
     """Return the identity store, the requested method and the entity. Raises InvalidArgument."""
     assert isinstance(tree, Transaction)
-    method = (await Standing.of(tree, ctx.scope)).method(ctx.data["method_id"])
+    method = (await EffectiveMfaSettings.of(tree, ctx.scope)).method(ctx.data["method_id"])
     if method is None:
         raise InvalidArgument("no such method: see identity/mfa/method", field="method_id")
     view = tree.view(identity_prefix(ctx.scope))

@@ -102,14 +102,14 @@ async def settings_of(txn: Transaction, scope: Scope) -> Settings:
     return await txn.parsed(f"{identity_prefix(scope)}/{SETTINGS_NAME}", Settings.decode)
 
 
-class Standing:
+class EffectiveMfaSettings:
     """The effective MFA settings of a namespace: its own and its ancestors'."""
 
     def __init__(self, settings: Sequence[tuple[Scope, Settings]]) -> None:
         self._settings = settings
 
     @classmethod
-    async def of(cls, txn: Transaction, scope: Scope) -> Standing:
+    async def of(cls, txn: Transaction, scope: Scope) -> EffectiveMfaSettings:
         """Load the effective settings of a namespace."""
         ancestors = (await stored_namespaces(txn)).from_root(scope)
         return cls([(item, await settings_of(txn, item)) for item in ancestors])

@@ -56,7 +56,7 @@ def of(template: str, subject: Subject, now: datetime) -> dict[str, Any]:
     return claims
 
 
-def together(templates: Iterable[str], subject: Subject, now: datetime) -> dict[str, Any]:
+def render_all(templates: Iterable[str], subject: Subject, now: datetime) -> dict[str, Any]:
     """Render and merge several templates. Raises InvalidArgument if two of them set the same claim."""
     result: dict[str, Any] = {}
     for template in templates:

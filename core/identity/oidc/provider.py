@@ -357,7 +357,7 @@ async def _subject(txn: Transaction, scope: Scope, entity_id: str) -> Subject | 
 async def _claims(store: Store, scopes: Sequence[str], subject: Subject, now: datetime) -> dict[str, Any]:
     record = [await store.get(f"scope/{name}", ClaimScope) for name in scopes]
     try:
-        return claims.together([scope.template for scope in record if scope is not None], subject, now)
+        return claims.render_all([scope.template for scope in record if scope is not None], subject, now)
     except InvalidArgument as error:
         raise _OAuthError("invalid_scope", error.message) from None
 
@@ -428,4 +428,4 @@ async def _keys(ctx: HandlerContext, view: StorageView) -> Response:
     clients = [await store.get(f"client/{name}", Client) async for name in scan(store.view, "client")]
     allowed = [item for item in clients if item is not None and {item.id, EVERY} & set(provider.allowed)]
     keys = [await store.key(name) for name in sorted({item.key for item in allowed})]
-    return as_json(signing.shown([key for key in keys if key is not None], ctx.now))
+    return as_json(signing.to_jwks([key for key in keys if key is not None], ctx.now))

@@ -250,7 +250,7 @@ _NEW_KEY: Mapping[str, Any] = {"algorithm": "RS256", "rotation_s": DAY_S, "verif
 
 
 async def _new_key(ctx: HandlerContext, **changes: Any) -> Key:
-    return await signing.made(ctx.compute, ctx.random_bytes, ctx.now, **{**_NEW_KEY, **changes})
+    return await signing.create_key(ctx.compute, ctx.random_bytes, ctx.now, **{**_NEW_KEY, **changes})
 
 
 async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
@@ -287,7 +287,7 @@ async def _rotate(ctx: HandlerContext, view: StorageView) -> Response:
     if key is None:
         raise NotFound("no such key: see identity/oidc/key")
     verification_s = ctx.data["verification_ttl"]
-    store.put(f"key/{name}", await signing.rotated(key, ctx.compute, ctx.random_bytes, ctx.now, verification_s))
+    store.put(f"key/{name}", await signing.rotate(key, ctx.compute, ctx.random_bytes, ctx.now, verification_s))
     return Response()
 
 

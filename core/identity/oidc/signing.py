@@ -36,14 +36,14 @@ def generate(algorithm: str, number: int) -> bytes:  # noqa: ARG001  (two of one
     return encoded
 
 
-async def made(compute: Compute, random_bytes: Callable[[int], bytes], now: datetime, **settings: Any) -> Key:
+async def create_key(compute: Compute, random_bytes: Callable[[int], bytes], now: datetime, **settings: Any) -> Key:
     """Generate a named key with these settings."""
     private = [await compute(generate, settings["algorithm"], number) for number in (0, 1)]
     present, following = (SigningKey(id=new_id(random_bytes), private=signing_key) for signing_key in private)
     return Key(**settings, present=present, next=following, rotated=now)
 
 
-async def rotated(
+async def rotate(
     key: Key, compute: Compute, random_bytes: Callable[[int], bytes], now: datetime, verification_s: int | None = None
 ) -> Key:
     """Return the rotated key: the next key signs, and the previous one stays published for the verification TTL."""
@@ -64,7 +64,7 @@ def sign(key: Key, claims: Mapping[str, Any]) -> str:
     return jwt.encode(dict(claims), private, algorithm=key.algorithm, headers={"kid": key.present.id})
 
 
-def shown(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
+def to_jwks(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
     """Return the public keys as a JWKS."""
     jwks: list[dict[str, Any]] = []
     algorithms = jwt.algorithms.get_default_algorithms()
@@ -78,7 +78,7 @@ def shown(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
     return {"keys": jwks}
 
 
-def opened(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dict[str, Any] | None:
+def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dict[str, Any] | None:
     """Return the claims of an unexpired JWT that one of the keys signed, or None for any other token."""
     try:
         key_id = jwt.get_unverified_header(token).get("kid")

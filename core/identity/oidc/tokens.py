@@ -114,7 +114,7 @@ async def _role_keys(store: Store) -> list[Key]:
 async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
     store, client_id = Store(view), ctx.data["client_id"]
     expected = {"issuer": await issuer_of(store, ctx.scope), **({"audience": client_id} if client_id else {})}
-    payload = signing.opened(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
+    payload = signing.verify(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
     entity = None if payload is None else await directory(view).moved(str(payload.get("sub")))
     if entity is None or entity.disabled:
         return as_json({"active": False, "error": "the token is not valid, has expired, or has another audience"})
@@ -135,4 +135,4 @@ async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _keys(ctx: HandlerContext, view: StorageView) -> Response:
-    return as_json(signing.shown(await _role_keys(Store(view)), ctx.now))
+    return as_json(signing.to_jwks(await _role_keys(Store(view)), ctx.now))

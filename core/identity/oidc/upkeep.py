@@ -38,7 +38,7 @@ async def tidy(
     for name in await all_names(store.view, "key") if shared else ():
         key = await store.key(name)
         if key is not None and now >= key.rotated + timedelta(seconds=key.rotation_s):
-            store.put(f"key/{name}", await signing.rotated(key, _in_thread, random_bytes, now))
+            store.put(f"key/{name}", await signing.rotate(key, _in_thread, random_bytes, now))
     view, removed = txn.view(codes_prefix(scope)), 0
     for name in await view.list("", limit=10 * limit):
         record = await view.get(name)

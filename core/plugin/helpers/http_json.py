@@ -67,14 +67,14 @@ def quoted(*segments: str) -> str:
 
 
 @dataclass(frozen=True)
-class Answer:
+class JsonResponse:
     """A server's response. data: the decoded JSON, or None for an empty body."""
 
     status: int
     data: Any = field(repr=False)
 
 
-class Refused(NothingDone):
+class RequestRejected(NothingDone):
     """The server rejected the request with a 4xx status."""
 
     def __init__(self, status: int, error: HoldfastError) -> None:
@@ -100,7 +100,7 @@ class Server:
         until: Deadline,
         taken: Container[int] = (),
         content_type: str = "application/json",
-    ) -> Answer:
+    ) -> JsonResponse:
         """Send a request and return the response. No error quotes the request or the response.
 
         path: relative to the URL, and percent-encoded. body: encoded as JSON, unless it is a string.
@@ -125,10 +125,10 @@ class Server:
         if not 200 <= status < 300 and status not in taken:
             raise self._refusal(status)
         try:
-            return Answer(status, json.loads(text) if text.strip() else None)
+            return JsonResponse(status, json.loads(text) if text.strip() else None)
         except (ValueError, RecursionError):
             if status in taken:
-                return Answer(status, None)
+                return JsonResponse(status, None)
             raise Unavailable(f"{self.name} returned a response that is not JSON: check its URL") from None
 
     def _connect(self, until: Deadline) -> http.Connection:
@@ -146,7 +146,7 @@ class Server:
 
     def _refusal(self, status: int) -> Exception:
         if status in (401, 403):
-            return Refused(
+            return RequestRejected(
                 status,
                 FailedPrecondition(
                     f"{self.name} denied this mount access (HTTP status {status}): check the account in the mount's"
@@ -155,7 +155,7 @@ class Server:
             )
         if status == 429 or status >= 500 or status < 400:
             return Unavailable(f"{self.name} returned HTTP status {status}: retry later")
-        return Refused(
+        return RequestRejected(
             status,
             FailedPrecondition(f"{self.name} rejected the request (HTTP status {status}): check the role"),
         )

@@ -15,7 +15,7 @@ from holdfast.core.plugin.helpers.http_json import LOOPBACK, split
 from holdfast.proto.errors import InvalidArgument
 
 
-class Place(msgspec.Struct, frozen=True, kw_only=True):
+class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
     """An LDAP endpoint.
 
     url: one URL, or several separated by commas and tried in order.
@@ -43,7 +43,7 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
         return [url.strip() for url in self.url.split(",") if url.strip()]
 
 
-def open_connection(connection: Any, place: Place) -> None:
+def open_connection(connection: Any, place: LdapEndpoint) -> None:
     """Open an ldap3 connection, with TLS if the URL or `starttls` asks for it.
 
     Raises ssl.SSLError if the handshake fails, and otherwise whatever ldap3 raises."""

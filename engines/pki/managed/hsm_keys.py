@@ -18,10 +18,10 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
     LEFTOVER,
     TAKEN_S,
     Hsm,
-    check_there,
     label_of,
-    leave,
+    mark_for_destruction,
     public_of_new,
+    require_hsm,
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.helpers.soft_delete import rules
@@ -106,10 +106,10 @@ def _kept(
 ) -> Response:
     """Have something done in the module by the id of a new key, and what came of it stored. finish: gives the
     certificate as it is then, and the answer."""
-    check_there(hsm)
+    require_hsm(hsm)
     name, which, done, told = ctx.fields["name"], ctx.random_bytes(ID_BYTES), list[T](), dict[str, Any]()
     leftover = f"{label_of(managed.id)}:{which.hex()}"
-    leave(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
+    mark_for_destruction(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
 
     async def do(_: ActContext) -> Mapping[str, Any]:
         done.append(await work(which))
@@ -140,7 +140,7 @@ async def renewed(
     leftover = f"{label}:{which.hex()}"
     if not reused and (not which or await view.get(f"{LEFTOVER}/{leftover}") is None):
         planned[label] = which = ctx.random_bytes(ID_BYTES)
-        leave(view, f"{label}:{which.hex()}", int(ctx.now.timestamp()) + TAKEN_S)
+        mark_for_destruction(view, f"{label}:{which.hex()}", int(ctx.now.timestamp()) + TAKEN_S)
         return None
     made = await make(hsm, ctx, before, which, new=not reused)
     version = await certified(ctx, view, before, made, which, tags)

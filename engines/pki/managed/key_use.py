@@ -74,14 +74,14 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     found = {"id": id_of(managed.id, number), "version": number}
     public, given = keys.public_der(certificate.public_key()), (data["value"], data["algorithm"])
     if operation == VERIFY:
-        return Response(data=found | {"valid": jose.is_genuine(public, data["value"], data["signature"], given[1])})
+        return Response(data=found | {"valid": jose.verify(public, data["value"], data["signature"], given[1])})
     if operation in (ENCRYPT, WRAP):
-        done = jose.sealed(public, *given)
+        done = jose.encrypt(public, *given)
     elif version.hsm:
         done = await hsm.use(label_of(managed.id), version.hsm, kind_of(version), operation, given[1], given[0])
     else:
         private = await store.key_of(view, managed, number)
-        done = await ctx.compute(jose.signed if operation == SIGN else jose.opened, private, *given)
+        done = await ctx.compute(jose.sign if operation == SIGN else jose.decrypt, private, *given)
     return Response(data=found | {"value": base64.b64encode(done).decode()})
 
 

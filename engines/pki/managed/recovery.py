@@ -7,7 +7,12 @@ import base64
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
-from holdfast.core.plugin.helpers.crypto.encrypted_backups import BACKUP_BYTES_MAX, check_may_create, opened, sealed
+from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
+    BACKUP_BYTES_MAX,
+    check_may_create,
+    decrypt_backup,
+    encrypt_backup,
+)
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.fields import shown
@@ -77,13 +82,13 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     content = msgspec.msgpack.encode(
         _Backup(name=name, managed=msgspec.structs.replace(managed, pending=None), keys=kept)
     )
-    backup = await sealed(ctx, view, _SEALED_UNDER, _KIND, content)
+    backup = await encrypt_backup(ctx, view, _SEALED_UNDER, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     """Make one anew, under its name and with the ids of its versions."""
-    content = await opened(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
+    content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
     try:
         found = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:

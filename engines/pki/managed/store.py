@@ -7,7 +7,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.helpers.crypto.hsm import label_of, leave
+from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.engines.pki import forms, records
 from holdfast.engines.pki.managed.model import Managed, Pending, Policy
 from holdfast.engines.pki.records import Key
@@ -80,7 +80,7 @@ def leave_pending(view: StorageView, managed: Managed) -> None:
     """Have the key of a request destroyed in the HSM that comes to nothing."""
     which = managed.pending.hsm if managed.pending else b""
     if which and all(version.hsm != which for version in managed.versions.values()):
-        leave(view, f"{label_of(managed.id)}:{which.hex()}")
+        mark_for_destruction(view, f"{label_of(managed.id)}:{which.hex()}")
 
 
 def drop_pending(view: StorageView, managed: Managed) -> Managed:
@@ -95,7 +95,7 @@ def remove(view: StorageView, name: str, managed: Managed) -> None:
     for number in (0, *managed.versions):
         view.delete(f"{KEYS}/{managed.id}/{number}")
     if any(version.hsm for version in managed.versions.values()) or (managed.pending and managed.pending.hsm):
-        leave(view, label_of(managed.id))
+        mark_for_destruction(view, label_of(managed.id))
     _schedule(view, name, managed, None)
 
 

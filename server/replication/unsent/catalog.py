@@ -181,7 +181,7 @@ class Catalog:
             if (record := self._retained.value(path) or await txn.get(path)) is None:
                 continue
             entry = token_entries.decode(record)
-            access_key = f"{area}/access-key/{tokens.access_key_name(tokens.Known(token_hash, entry))}"
+            access_key = f"{area}/access-key/{tokens.access_key_name(tokens.AuthenticatedToken(token_hash, entry))}"
             if access_key in self._retained.entries:
                 indexes[token_hash].append(access_key)
             plan = partial(credentials.plan_token, self._retained, area, token_hash, indexes[token_hash])

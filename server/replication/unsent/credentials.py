@@ -25,7 +25,7 @@ async def plan_token(
     renewed = present is not None and retained.since_promotion(present.renewed)
     if record is None:
         assert present is not None
-        known = tokens.Known(token_hash, present)
+        known = tokens.AuthenticatedToken(token_hash, present)
         conflict = "it was renewed at the primary, and may only have expired here" if renewed else ""
         return Plan("revoke", conflict, edit=lambda txn: tokens.revoke(txn.view(store), known))
     ours = token_entries.decode(record)

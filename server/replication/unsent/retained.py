@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from holdfast.cluster.replication.epochs import Fork
-from holdfast.cluster.replication.unsent import Part
+from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.proto.errors import Corruption
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keyring import Keyring
@@ -58,7 +58,7 @@ class Retained:
 
 @asynccontextmanager
 async def open_retained(
-    parts: Iterable[Part], open_keyring: Callable[[bytes], Keyring]
+    parts: Iterable[UnsentPart], open_keyring: Callable[[bytes], Keyring]
 ) -> AsyncIterator[list[Retained]]:
     """The retained data by fork, oldest first. Values can be decrypted until the context exits."""
     barriers: dict[bytes, Barrier] = {}

@@ -9,8 +9,8 @@ from datetime import datetime
 from itertools import islice
 from typing import Any
 
-from holdfast.cluster.replication.unsent import Part
-from holdfast.core.background.throttle import make_way
+from holdfast.cluster.replication.unsent import UnsentPart
+from holdfast.core.background.throttle import throttle
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import Conflict, NotFound
 from holdfast.server.replication.unsent.catalog import Catalog
@@ -47,7 +47,7 @@ class UnsentChanges:
     def __init__(
         self,
         *,
-        parts: Callable[[], Iterable[Part]],
+        parts: Callable[[], Iterable[UnsentPart]],
         open_keyring: Callable[[bytes], Keyring],
         begin: Callable[[], Transaction],
         commit: Callable[[Batch], Awaitable[bool]],
@@ -81,7 +81,7 @@ class UnsentChanges:
         found: list[dict[str, Any]] = []
         async with self._catalogs() as catalogs:
             for turn, change in enumerate(await self._select(catalogs, path), 1):
-                await make_way(turn)
+                await throttle(turn)
                 if (plan := await change.plan(self._begin())) is not None:
                     found.append(_describe(change, plan))
         return found
@@ -117,7 +117,7 @@ class UnsentChanges:
         skipped: list[dict[str, Any]] = []
         handled = 0
         for change in changes:
-            await make_way(handled + 1)
+            await throttle(handled + 1)
             plan = await change.plan(txn)
             if plan is not None and (plan.blocked or (plan.conflict and not force)):
                 skipped.append(_describe(change, plan))

@@ -15,7 +15,7 @@ from support.client_certificates import Authority, certificate_of
 
 from holdfast.auth.aws import documents, signed_message, signed_request
 from holdfast.auth.cert import bindings, revocation
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.kerberos import principals_in
 from holdfast.proto.errors import InvalidArgument
 
@@ -43,7 +43,7 @@ def test_a_signed_request_is_refused_or_read(url: str, body: bytes, headers: Any
         "iam_http_request_method": "POST", "iam_request_url": encoded(url.encode(errors="replace")),
         "iam_request_body": encoded(body), "iam_request_headers": headers,
     }  # fmt: skip
-    with contextlib.suppress(Refused):
+    with contextlib.suppress(LoginRejected):
         signed_request.read(data, "https://sts.amazonaws.com", "", (), NOW)
 
 
@@ -54,7 +54,7 @@ FIELDS = ("instanceId", "accountId", "region", "imageId", "pendingTime")
 
 @given(st.binary(), st.text() | st.binary().map(encoded))
 def test_a_document_with_a_wrong_signature_is_refused(text: bytes, signature: str) -> None:
-    with pytest.raises(Refused, match=r"signature|verifies the"):
+    with pytest.raises(LoginRejected, match=r"signature|verifies the"):
         documents.verified({"pkcs7": "", "identity": encoded(text), "signature": signature}, [SIGNER_PEM])
 
 
@@ -67,7 +67,7 @@ def test_a_signed_document_is_read_if_it_has_every_field_and_refused_otherwise(c
     if isinstance(content, dict) and all(isinstance(content.get(name), str) for name in FIELDS):
         assert documents.verified(data, [SIGNER_PEM]).instance_id == content["instanceId"]
     else:
-        with pytest.raises(Refused, match=r"^the identity document is malformed"):
+        with pytest.raises(LoginRejected, match=r"^the identity document is malformed"):
             documents.verified(data, [SIGNER_PEM])
 
 
@@ -104,9 +104,9 @@ def test_a_damaged_certificate_is_refused_or_read(place: int, byte: int) -> None
     der[place % len(der)] = byte
     pem = f"-----BEGIN CERTIFICATE-----\n{encoded(bytes(der))}\n-----END CERTIFICATE-----\n"
     role = bindings.Role(allowed_dns_sans=("*",), required_extensions=("2.5.29.14:*",))
-    with contextlib.suppress(Refused):
-        shown = bindings.Shown((pem,))
-        with contextlib.suppress(Refused):
+    with contextlib.suppress(LoginRejected):
+        shown = bindings.ClientCertificate((pem,))
+        with contextlib.suppress(LoginRejected):
             bindings.check(role, shown)
         bindings.metadata(role, "web", shown)
         bindings.chain_to([AUTHORITY.held.certificate], shown, NOW)

@@ -7,12 +7,12 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.quotas.lease_counts import Count, LeaseCounts, LeaseReservation, Place
+from holdfast.core.quotas.lease_counts import Count, LeaseCounts, LeaseReservation, QuotaTarget
 from holdfast.core.quotas.leases import _Compiled
 from holdfast.core.quotas.rules import LeaseCount, Quotas
 
-ALL = Place("", "", frozenset({"db"}))
-DB = Place("", "db", frozenset())
+ALL = QuotaTarget("", "", frozenset({"db"}))
+DB = QuotaTarget("", "db", frozenset())
 MOST = {ALL: 3, DB: 2}
 PATHS = {"kv/creds": ALL, "db/creds": DB}
 
@@ -21,7 +21,7 @@ PATHS = {"kv/creds": ALL, "db/creds": DB}
 class Counting:
     """A count that goes on: it has passed the leases whose numbers are below `at`."""
 
-    place: Place
+    place: QuotaTarget
     count: Count
     at: int = 0
     found: int = 0
@@ -30,7 +30,7 @@ class Counting:
 @dataclass
 class Asked:
     reservation: LeaseReservation
-    place: Place
+    place: QuotaTarget
 
 
 class TalliesMachine(RuleBasedStateMachine):
@@ -39,7 +39,7 @@ class TalliesMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.tallies = LeaseCounts()
-        self.stored: dict[int, Place] = {}
+        self.stored: dict[int, QuotaTarget] = {}
         self.under_way: list[Asked] = []
         self.counting: list[Counting] = []
         self.before_the_quota = 0
@@ -74,7 +74,7 @@ class TalliesMachine(RuleBasedStateMachine):
             del self.stored[data.draw(st.sampled_from(sorted(self.stored)))]
 
     @rule(place=st.sampled_from([ALL, DB]))
-    def begin(self, place: Place) -> None:
+    def begin(self, place: QuotaTarget) -> None:
         if all(counting.place != place for counting in self.counting):
             self.counting.append(Counting(place, self.tallies.begin(place)))
 

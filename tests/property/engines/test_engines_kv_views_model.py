@@ -14,10 +14,10 @@ from support.examples import examples
 
 from holdfast.gateways.aws import secrets as aws_secrets
 from holdfast.gateways.aws.account import Account
-from holdfast.gateways.aws.names import AwsPlaces
+from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.azure import secrets as azure_secrets
-from holdfast.gateways.azure.places import AzurePlaces, Place
-from holdfast.gateways.azure.requests import Asked
+from holdfast.gateways.azure.config import AzureConfig, VaultHost
+from holdfast.gateways.azure.requests import AzureRequest
 from holdfast.gateways.azure.vault import Vault
 from holdfast.gateways.common.call import Call
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound
@@ -105,16 +105,16 @@ class ViewsMachine(RuleBasedStateMachine):
 
     def aws(self, operation: Any, **members: Any) -> Any:
         body = msgspec.json.encode(members)
-        account = Account(self.node.core.handle, self.call, AwsPlaces(), body, self.node.runtime.now())
+        account = Account(self.node.core.handle, self.call, AwsConfig(), body, self.node.runtime.now())
         return self.loop.run_until_complete(operation(account))
 
     def azure(self, method: str, *path: str, **members: Any) -> Any:
-        place = Place("https://vault.test", "https://test")
+        place = VaultHost("https://vault.test", "https://test")
         query = {"api-version": "7.6"}
         body = msgspec.json.encode(members)
-        asked = Asked(method=method, path=path, query=query, place=place, token="", body=body)
+        asked = AzureRequest(method=method, path=path, query=query, place=place, token="", body=body)
         serve = azure_secrets.serve_deleted if path[0] == "deletedsecrets" else azure_secrets.serve
-        answer = self.loop.run_until_complete(serve(Vault(self.node.core.handle, self.call, asked, AzurePlaces())))
+        answer = self.loop.run_until_complete(serve(Vault(self.node.core.handle, self.call, asked, AzureConfig())))
         return answer.body
 
     def writes(self, name: str, write: Any) -> Model | None:

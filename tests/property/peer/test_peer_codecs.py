@@ -11,7 +11,7 @@ from holdfast.cluster.peer.backoff import Backoff
 from holdfast.cluster.peer.dialer import split_address
 from holdfast.cluster.peer.frames import FrameDecoder, FrameTooLarge, encode
 from holdfast.cluster.peer.session import Outbox
-from holdfast.cluster.peer.wire import Call, Cancel, Failure, Reply, decode_answer, decode_request, encode_message
+from holdfast.cluster.peer.wire import Call, Cancel, Failure, Reply, decode_reply, decode_request, encode_message
 from holdfast.proto.errors import BY_REASON, HoldfastError
 
 LIMIT = 300
@@ -105,7 +105,7 @@ def test_an_outbox_holds_no_more_than_its_limit_or_one_piece(limit: int, lengths
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary(max_size=200))
 def test_any_bytes_are_a_call_message_or_a_value_error(payload: bytes) -> None:
-    for decode in (decode_request, decode_answer):
+    for decode in (decode_request, decode_reply):
         try:
             message = decode(payload)
         except ValueError:
@@ -118,7 +118,7 @@ def test_requests_and_replies_survive_the_wire(call_id: int, name: str, timeout_
     call = Call(call_id, name, timeout_ms, payload)
     assert decode_request(encode_message(call)) == call
     assert decode_request(encode_message(Cancel(call_id))) == Cancel(call_id)
-    assert decode_answer(encode_message(Reply(call_id, payload))) == Reply(call_id, payload)
+    assert decode_reply(encode_message(Reply(call_id, payload))) == Reply(call_id, payload)
 
 
 @given(
@@ -132,7 +132,7 @@ def test_every_error_of_the_tree_survives_the_wire(
     cls: type[HoldfastError], message: str, field: str, retry_after_ms: int | None, details: dict[str, str]
 ) -> None:
     error = cls(message, field=field, retry_after_ms=retry_after_ms, details=details)
-    sent = decode_answer(encode_message(Failure.of(1, error)))
+    sent = decode_reply(encode_message(Failure.of(1, error)))
     assert isinstance(sent, Failure)
     received = sent.error()
     assert type(received) is cls

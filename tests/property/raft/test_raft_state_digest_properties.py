@@ -6,7 +6,7 @@ from support.memory_store import MemoryStore
 from support.raft_rig import entries_of
 
 from holdfast.cluster.raft.scrub import verify
-from holdfast.cluster.raft.state_digest import Content
+from holdfast.cluster.raft.state_digest import ContentHash
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.storage.batch import Batch, Precondition, Put
 
@@ -38,7 +38,7 @@ def test_kept_and_worked_out_anew_are_the_same(batches: list[Batch], cuts: list[
         entries = entries[count:]
         if machine.applied.index > restart:
             machine = StateMachine(store)
-        found = Content()
+        found = ContentHash()
         found.add_all(machine.records())
         verify(found, machine.content)
         for index in digests:

@@ -4,7 +4,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
-from holdfast.cluster.seal.quorum_guard import QuorumWatch, Verdict
+from holdfast.cluster.seal.quorum_guard import QuorumWatch, WatchResult
 
 GRACE_S = 10.0
 START_S = 1000.0
@@ -38,11 +38,11 @@ def test_the_verdict_is_what_the_history_of_contact_says(steps: list[tuple[float
             continue
         verdict = watch.observe(now, now - contact)
         if not believed:
-            assert verdict is Verdict.HOLD, "what was never seen cannot be lost"
+            assert verdict is WatchResult.HOLD, "what was never seen cannot be lost"
         elif slept:
-            assert verdict is Verdict.SLEPT
+            assert verdict is WatchResult.SLEPT
         else:
-            assert verdict is (Verdict.HOLD if fresh else Verdict.LOST)
+            assert verdict is (WatchResult.HOLD if fresh else WatchResult.LOST)
         believed = fresh and not slept
 
 
@@ -52,7 +52,7 @@ def test_a_node_in_contact_is_never_sealed(gaps: list[float], ages: st.DataObjec
     watch, now = QuorumWatch(grace_s=GRACE_S, start_s=START_S), START_S + 2 * GRACE_S
     for gap in gaps:
         now += gap
-        assert watch.observe(now, ages.draw(st.floats(0.0, GRACE_S))) is Verdict.HOLD
+        assert watch.observe(now, ages.draw(st.floats(0.0, GRACE_S))) is WatchResult.HOLD
 
 
 @settings(max_examples=examples(200), deadline=None)
@@ -61,7 +61,7 @@ def test_a_node_that_never_had_a_quorum_is_never_sealed(gaps: list[float]) -> No
     watch, now = QuorumWatch(grace_s=GRACE_S, start_s=START_S), START_S
     for gap in gaps:
         now += gap
-        assert watch.observe(now, now - START_S) is Verdict.HOLD
+        assert watch.observe(now, now - START_S) is WatchResult.HOLD
     assert not watch.armed
 
 
@@ -75,7 +75,7 @@ def test_lost_contact_seals_at_the_first_look_after_the_grace_and_once(lead: flo
         now += gap
         verdict = watch.observe(now, now - contact)
         due = now - contact > GRACE_S and not sealed
-        assert verdict is (Verdict.LOST if due else Verdict.HOLD)
+        assert verdict is (WatchResult.LOST if due else WatchResult.HOLD)
         sealed = sealed or due
 
 
@@ -84,4 +84,4 @@ def test_lost_contact_seals_at_the_first_look_after_the_grace_and_once(lead: flo
 def test_no_message_read_after_a_long_sleep_excuses_it(slept: float, claimed: float) -> None:
     watch = QuorumWatch(grace_s=GRACE_S, start_s=START_S)
     watch.observe(START_S + 1, 0.0)
-    assert watch.observe(START_S + 1 + slept, claimed) is Verdict.SLEPT
+    assert watch.observe(START_S + 1 + slept, claimed) is WatchResult.SLEPT

@@ -9,7 +9,7 @@ from support.golden.base import Commands, ScriptError, options
 
 from holdfast.cluster.raft import messages
 from holdfast.cluster.raft.messages import Message, SnapshotChunk
-from holdfast.cluster.raft.snapshot_sender import check_of
+from holdfast.cluster.raft.snapshot_sender import chunk_checksum
 
 
 class LinkCommands(Commands):
@@ -67,7 +67,7 @@ class LinkCommands(Commands):
             if not isinstance(chunk, SnapshotChunk):
                 raise ScriptError("only chunks of snapshots are damaged")
             data = bytes([chunk.data[0] ^ 1]) + chunk.data[1:]
-            check = check_of(chunk.offset, data) if "secretly" in words else chunk.check
+            check = chunk_checksum(chunk.offset, data) if "secretly" in words else chunk.check
             waiting = self.stage.in_flight[link]
             waiting[waiting.index(payload)] = messages.encode(
                 SnapshotChunk(chunk.term, chunk.id, chunk.offset, data, check, chunk.digest)

@@ -17,8 +17,8 @@ from support.running import eventually
 from holdfast.client.agent import files, program
 from holdfast.client.agent.agent import Agent
 from holdfast.client.agent.change_signal import ChangeSignal
-from holdfast.client.agent.program import Child, carry_out
-from holdfast.client.agent.settings import Program, Rendered, read
+from holdfast.client.agent.program import Child, run_template_command
+from holdfast.client.agent.settings import Program, TemplateSettings, read
 from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run
 from holdfast.client.config import ClientConfig
@@ -86,7 +86,9 @@ def test_what_a_shells_line_has_started_ends_with_it(tmp_path: Path) -> None:
     assert not _runs(pid)
     other = tmp_path / "other"
     for command_s in (0.5, 5, 50):  # on a busy machine the shell may be ended before it has started anything
-        carry_out(Rendered(destination="x", command=f"sleep 600 & echo $! > {other}; wait", command_s=command_s))
+        run_template_command(
+            TemplateSettings(destination="x", command=f"sleep 600 & echo $! > {other}; wait", command_s=command_s)
+        )
         if other.exists() and other.read_text():
             break
     eventually(lambda: not _runs(int(other.read_text())), "the command's programs have ended")
@@ -193,7 +195,7 @@ def test_a_signal_may_come_at_any_moment() -> None:
 def test_a_program_that_the_terminal_has_told_to_end_is_not_told_twice(
     monkeypatch: pytest.MonkeyPatch, *, in_front: bool, grouped: bool, number: int, sent: bool
 ) -> None:
-    monkeypatch.setattr(program, "is_in_front", lambda: in_front)
+    monkeypatch.setattr(program, "is_in_foreground", lambda: in_front)
     monkeypatch.setattr(program, "_group_is_running", lambda _: False)
     child = Child(Program(["x"], grouped=grouped), {}, lambda: None)
     child._process = mock.Mock()

@@ -21,11 +21,11 @@ from support.running import eventually
 from holdfast.client.agent.proxy import lease_cache, server
 from holdfast.client.agent.proxy import proxy as proxying
 from holdfast.client.agent.proxy.lease_cache import LeaseCache
-from holdfast.client.agent.proxy.messages import Answer, Request, Unreachable, header
+from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.agent.proxy.nodes import Nodes
 from holdfast.client.agent.proxy.proxy import Proxy
 from holdfast.client.agent.proxy.server import Listener
-from holdfast.client.agent.proxy.settings import Lends, Listening, Proxying, ServerTls
+from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ListenerSettings, ProxySettings, ServerTls
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.common.clock import elapsed_s
@@ -33,21 +33,21 @@ from holdfast.common.clock import elapsed_s
 JSON = (("Content-Type", "application/json"),)
 
 
-def answer(**members: Any) -> Answer:
-    return Answer(200, JSON, json.dumps(members).encode())
+def answer(**members: Any) -> ProxyResponse:
+    return ProxyResponse(200, JSON, json.dumps(members).encode())
 
 
-def lease(number: int, duration_s: int = 60) -> Answer:
+def lease(number: int, duration_s: int = 60) -> ProxyResponse:
     return answer(lease_id=f"db/creds/web/{number}", renewable=True, lease_duration=duration_s, data={"n": number})
 
 
-def login(token: str, **more: Any) -> Answer:
+def login(token: str, **more: Any) -> ProxyResponse:
     return answer(
         auth={"client_token": token, "accessor": f"a-{token}", "renewable": True, "lease_duration": 60, **more}
     )
 
 
-def body(found: Answer) -> Any:
+def body(found: ProxyResponse) -> Any:
     assert isinstance(found.body, bytes)
     return json.loads(found.body)
 
@@ -58,15 +58,15 @@ class Cluster:
     def __init__(self) -> None:
         self.now = 0.0
         self.asked: list[Request] = []
-        self.renewal: Callable[[], Answer] = lambda: answer(lease_duration=60, auth=None)
+        self.renewal: Callable[[], ProxyResponse] = lambda: answer(lease_duration=60, auth=None)
         self.kept = LeaseCache(self.send, lambda: "own", lambda: self.now)
 
-    def send(self, request: Request) -> Answer:
+    def send(self, request: Request) -> ProxyResponse:
         self.asked.append(request)
         if "renew" in request.path:
             return self.renewal()
         if "revoke" in request.path:
-            return Answer(204)
+            return ProxyResponse(204)
         if request.path.endswith("/login"):
             return login(f"t{len(self.asked)}", orphan=True)
         if request.path.endswith("/create"):
@@ -157,12 +157,14 @@ def test_a_lease_is_renewed_until_it_nears_the_longest_it_may_live() -> None:
     assert cluster.ask().age_s is None
 
 
-def down() -> Answer:
+def down() -> ProxyResponse:
     raise Unreachable("down")
 
 
-@pytest.mark.parametrize("refusal", [down, lambda: Answer(429)])
-def test_what_is_kept_outlives_an_outage_or_a_quota_that_is_shorter_than_it(refusal: Callable[[], Answer]) -> None:
+@pytest.mark.parametrize("refusal", [down, lambda: ProxyResponse(429)])
+def test_what_is_kept_outlives_an_outage_or_a_quota_that_is_shorter_than_it(
+    refusal: Callable[[], ProxyResponse],
+) -> None:
     cluster = Cluster()
     cluster.ask()
     cluster.renewal = refusal
@@ -177,7 +179,7 @@ def test_a_token_that_cannot_be_renewed_takes_its_leases_along() -> None:
     cluster = Cluster()
     cluster.ask("auth/approle/login", "", "POST")
     cluster.ask(by="t1")
-    cluster.renewal = lambda: Answer(403)
+    cluster.renewal = lambda: ProxyResponse(403)
     cluster.now = 41
     cluster.kept.renew()
     assert cluster.ask(by="t1").age_s is None
@@ -188,7 +190,7 @@ def test_of_those_who_ask_the_same_at_once_one_asks_the_cluster(monkeypatch: pyt
     asked, go_on = threading.Event(), threading.Event()
     send = cluster.send
 
-    def slow(request: Request) -> Answer:
+    def slow(request: Request) -> ProxyResponse:
         asked.set()
         assert go_on.wait(30)
         return send(request)
@@ -229,12 +231,12 @@ class Node:
         (folder / "node.pem").write_text(held.pem)
         (folder / "node.key").write_text(held.key_pem)
         self.asked: list[Request] = []
-        self.responses: list[Answer] = [answer(data={"a": 1})]
+        self.responses: list[ProxyResponse] = [answer(data={"a": 1})]
         tls = ServerTls(str(folder / "node.pem"), str(folder / "node.key"))
-        self.listener = Listener(Listening("127.0.0.1", 0, tls=tls), self.serve)
+        self.listener = Listener(ListenerSettings("127.0.0.1", 0, tls=tls), self.serve)
         self.address = f"127.0.0.1:{self.listener.port}"
 
-    def serve(self, request: Request, _at: Listening) -> Answer:
+    def serve(self, request: Request, _at: ListenerSettings) -> ProxyResponse:
         self.asked.append(request)
         return self.responses.pop(0) if len(self.responses) > 1 else self.responses[0]
 
@@ -280,8 +282,8 @@ def proxy(
     config = ClientConfig(
         addresses, ca_file=tmp_path / "ca.pem", timeout_s=patience_s, attempt_timeout_s=patience_s, namespace="team"
     )
-    listening = Listening(path=str(tmp_path / "sock"), **at)
-    made = Proxy(Proxying([listening], **settings), config, own=lambda: "own", ended=ended, quits=ended)
+    listening = ListenerSettings(path=str(tmp_path / "sock"), **at)
+    made = Proxy(ProxySettings([listening], **settings), config, own=lambda: "own", ended=ended, quits=ended)
     try:
         yield Asking(tmp_path / "sock")
     finally:
@@ -291,27 +293,27 @@ def proxy(
 @pytest.mark.parametrize(
     ("lends", "headers", "token"),
     [
-        (Lends.NEVER, {}, ""),
-        (Lends.NEVER, {"X_Vault_Token": "mine"}, "mine"),
-        (Lends.MISSING, {}, "own"),
-        (Lends.MISSING, {"X_Vault_Token": "mine"}, "mine"),
-        (Lends.MISSING, {"Authorization": "Bearer mine"}, ""),
-        (Lends.ALWAYS, {"X_Vault_Token": "mine", "Authorization": "Bearer mine"}, "own"),
+        (AutoAuthTokenMode.NEVER, {}, ""),
+        (AutoAuthTokenMode.NEVER, {"X_Vault_Token": "mine"}, "mine"),
+        (AutoAuthTokenMode.MISSING, {}, "own"),
+        (AutoAuthTokenMode.MISSING, {"X_Vault_Token": "mine"}, "mine"),
+        (AutoAuthTokenMode.MISSING, {"Authorization": "Bearer mine"}, ""),
+        (AutoAuthTokenMode.ALWAYS, {"X_Vault_Token": "mine", "Authorization": "Bearer mine"}, "own"),
     ],
 )
 def test_the_agents_token_is_lent_as_configured(
-    tmp_path: Path, node: Node, lends: Lends, headers: dict[str, str], token: str
+    tmp_path: Path, node: Node, lends: AutoAuthTokenMode, headers: dict[str, str], token: str
 ) -> None:
     with proxy(tmp_path, node.address, lends=lends) as ask:
         assert ask(**headers)[0] == 200
     assert node.asked[0].token == token
     bearer = [value for name, value in node.asked[0].headers if name == "Authorization"]
-    assert bearer == (["Bearer mine"] if "Authorization" in headers and lends is not Lends.ALWAYS else [])
+    assert bearer == (["Bearer mine"] if "Authorization" in headers and lends is not AutoAuthTokenMode.ALWAYS else [])
 
 
 def test_who_uses_the_agents_token_is_not_shown_it(tmp_path: Path, node: Node) -> None:
     node.responses = [answer(data={"id": "own", "accessor": "a", "ttl": 5}), answer(data={"id": "mine"})]
-    with proxy(tmp_path, node.address, lends=Lends.MISSING) as ask:
+    with proxy(tmp_path, node.address, lends=AutoAuthTokenMode.MISSING) as ask:
         assert json.loads(ask("/v1/auth/token/lookup-self")[1]) == {"data": {"ttl": 5}}
         assert json.loads(ask("/v1/auth/token/lookup-self", X_Vault_Token="mine")[1]) == {"data": {"id": "mine"}}
 
@@ -319,10 +321,10 @@ def test_who_uses_the_agents_token_is_not_shown_it(tmp_path: Path, node: Node) -
 def test_a_token_that_has_ended_is_reported_to_the_agent(tmp_path: Path, node: Node) -> None:
     reported: list[int] = []
     node.responses = [
-        Answer(403, JSON, b'{"errors":["permission denied"]}'),
-        Answer(403, JSON, b'{"errors":["permission denied: invalid token"]}'),
+        ProxyResponse(403, JSON, b'{"errors":["permission denied"]}'),
+        ProxyResponse(403, JSON, b'{"errors":["permission denied: invalid token"]}'),
     ]
-    with proxy(tmp_path, node.address, lends=Lends.MISSING, ended=lambda: reported.append(1)) as ask:
+    with proxy(tmp_path, node.address, lends=AutoAuthTokenMode.MISSING, ended=lambda: reported.append(1)) as ask:
         assert (ask()[0], reported) == (403, [])
         assert (ask(X_Vault_Token="mine")[0], reported) == (403, [])
         assert (ask()[0], reported) == (403, [1])
@@ -344,7 +346,7 @@ def test_a_request_is_passed_on_as_it_came(tmp_path: Path, node: Node) -> None:
 
 
 def test_long_answers_pass_in_pieces(tmp_path: Path, node: Node) -> None:
-    node.responses = [Answer(200, (), iter([b"a" * 70_000] * 200))]
+    node.responses = [ProxyResponse(200, (), iter([b"a" * 70_000] * 200))]
     with proxy(tmp_path, node.address) as ask:
         status, found, _ = ask("/v1/sys/storage/raft/snapshot")
     assert (status, len(found)) == (200, 14_000_000)
@@ -353,7 +355,7 @@ def test_long_answers_pass_in_pieces(tmp_path: Path, node: Node) -> None:
 def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: Node, authority: Authority) -> None:
     with socket.create_server(("127.0.0.1", 0)) as closed:
         down = f"127.0.0.1:{closed.getsockname()[1]}"
-    node.responses = [Answer(503, (), b'{"errors":["no leader"]}'), answer(data={})]
+    node.responses = [ProxyResponse(503, (), b'{"errors":["no leader"]}'), answer(data={})]
     with proxy(tmp_path, down, node.address) as ask:
         assert ask(method="POST", body=b"{}")[0] == 200
         ids = [[value for name, value in one.headers if name == "x-holdfast-request-id"] for one in node.asked]
@@ -367,7 +369,7 @@ def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: No
 
 
 def test_a_cluster_that_waits_for_somebody_is_not_waited_for(tmp_path: Path, node: Node) -> None:
-    node.responses = [Answer(503, (), b'{"errors":["Vault is sealed"]}')]
+    node.responses = [ProxyResponse(503, (), b'{"errors":["Vault is sealed"]}')]
     with proxy(tmp_path, node.address) as ask:
         assert (ask()[0], len(node.asked)) == (503, 1)
 
@@ -384,7 +386,12 @@ def test_the_agent_answers_for_itself(tmp_path: Path, node: Node) -> None:
     reported: list[int] = []
     node.responses = [lease(1)]
     with proxy(
-        tmp_path, node.address, lends=Lends.MISSING, keeps=True, quits=True, ended=lambda: reported.append(1)
+        tmp_path,
+        node.address,
+        lends=AutoAuthTokenMode.MISSING,
+        keeps=True,
+        quits=True,
+        ended=lambda: reported.append(1),
     ) as ask:
         assert [ask("/v1/db/creds/web")[2]["X-Cache"] for _ in range(2)] == ["MISS", "HIT"]
         clear = "/agent/v1/cache-clear"
@@ -440,7 +447,7 @@ def test_a_listener_may_want_certificates_and_reads_its_own_again(tmp_path: Path
     node = Node(tmp_path, authority)
     node.listener.close()
     tls = ServerTls(str(tmp_path / "node.pem"), str(tmp_path / "node.key"), str(tmp_path / "ca.pem"))
-    listener = Listener(Listening("127.0.0.1", 0, tls=tls), node.serve)
+    listener = Listener(ListenerSettings("127.0.0.1", 0, tls=tls), node.serve)
 
     def ask(*, shows: bool) -> str:
         context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
@@ -476,7 +483,7 @@ def test_a_write_is_not_repeated_when_nodes_may_have_forgotten_it(
     def sleeps(_: float) -> None:
         now[0] += 25
 
-    node.responses = [Answer(503, (), b'{"errors":["no leader"]}')]
+    node.responses = [ProxyResponse(503, (), b'{"errors":["no leader"]}')]
     config = ClientConfig(node.address, ca_file=tmp_path / "ca.pem", timeout_s=3600)
     with closing(Nodes(config, clock=lambda: now[0], sleep=sleeps)) as nodes:
         assert nodes.send(Request("POST", "/v1/x")).status == 503
@@ -487,14 +494,19 @@ def test_a_write_is_not_repeated_when_nodes_may_have_forgotten_it(
 
 @pytest.mark.parametrize(
     ("host", "client_ca_file", "lends", "warns"),
-    [("0.0.0.0", "", Lends.MISSING, True), ("0.0.0.0", "ca.pem", Lends.MISSING, False),
-     ("0.0.0.0", "", Lends.NEVER, False), ("127.0.0.1", "", Lends.MISSING, False)],
+    [("0.0.0.0", "", AutoAuthTokenMode.MISSING, True), ("0.0.0.0", "ca.pem", AutoAuthTokenMode.MISSING, False),
+     ("0.0.0.0", "", AutoAuthTokenMode.NEVER, False), ("127.0.0.1", "", AutoAuthTokenMode.MISSING, False)],
 )  # fmt: skip
 def test_rights_that_others_get_are_warned_of(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, host: str, client_ca_file: str, lends: Lends,
-    *, warns: bool,
-) -> None:  # fmt: skip
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    host: str,
+    client_ca_file: str,
+    lends: AutoAuthTokenMode,
+    *,
+    warns: bool,
+) -> None:
     monkeypatch.setattr(proxying, "Listener", mock.Mock())  # nothing listens
-    at = Listening(host, 1, tls=ServerTls("c", "k", client_ca_file))
-    proxying.Proxy(Proxying([at], lends=lends), ClientConfig(), own=str, ended=lambda: None, quits=lambda: None)
+    at = ListenerSettings(host, 1, tls=ServerTls("c", "k", client_ca_file))
+    proxying.Proxy(ProxySettings([at], lends=lends), ClientConfig(), own=str, ended=lambda: None, quits=lambda: None)
     assert any("can use the agent's token" in record.getMessage() for record in caplog.records) is warns

@@ -61,7 +61,7 @@ async def test_an_account_of_aws_is_the_one_that_its_console_shows(monkeypatch: 
 
 
 async def test_an_identity_group_is_found_as_the_directory_spells_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ldap, "recognise", lambda *_: Person("cn=ada", ("Domain Admins", "ops")))
+    monkeypatch.setattr(ldap, "authenticate_user", lambda *_: Person("cn=ada", ("Domain Admins", "ops")))
     node = await node_with(LdapMethod())
     await node.ask("update", "auth/ldap/config", {"url": "ldaps://127.0.0.1:1", "userdn": "dc=x"})
     accessor = (await node.ask("read", "sys/auth"))["ldap/"]["accessor"]

@@ -17,7 +17,7 @@ from support.client_certificates import Authority, Held
 from support.core_node import CoreNode
 
 from holdfast.auth.cert import CertMethod
-from holdfast.auth.cert.revocation import check_asked
+from holdfast.auth.cert.revocation import check_ocsp
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
 NOW = datetime.fromtimestamp(1_800_000_000, UTC)
@@ -286,7 +286,7 @@ def test_an_ocsp_answer_about_another_authority_says_nothing() -> None:
         answer = made.sign(responder.held.key, hashes.SHA256()).public_bytes(Encoding.DER)
         chain, trusted = (held.certificate, authority.held.certificate), (responder.held.certificate,)
         with answering(lambda _, answer=answer: (200, answer)) as url:
-            found.append(check_asked(chain, (url,), trusted, False, False, now))
+            found.append(check_ocsp(chain, (url,), trusted, False, False, now))
     assert found == ["", "the response of the OCSP server does not cover the certificate"]
 
 

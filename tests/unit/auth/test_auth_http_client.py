@@ -13,7 +13,7 @@ from support.issuer import issuer
 
 from holdfast.auth import kubernetes, radius
 from holdfast.auth.aws import api
-from holdfast.auth.common.ldap_search import Directory, recognise
+from holdfast.auth.common.ldap_search import Directory, authenticate_user
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.proto.errors import Unauthenticated, Unavailable
 
@@ -69,7 +69,7 @@ def test_an_error_of_aws_quotes_no_text_of_the_server() -> None:
     [
         ("pyrad", lambda: radius.accepted(radius.Server(host="127.0.0.1", port=1, secret="x"), "ada", "x")),
         ("botocore", lambda: api.instance(api.Access("ec2", "http://127.0.0.1:1", "x", "x", "eu-west-1"), "i-1")),
-        ("ldap3", lambda: recognise(Directory(url="ldap://127.0.0.1:1", userdn="dc=example"), "ada", "x")),
+        ("ldap3", lambda: authenticate_user(Directory(url="ldap://127.0.0.1:1", userdn="dc=example"), "ada", "x")),
     ],
 )
 def test_a_library_that_is_missing_is_named_with_what_to_install(

@@ -12,7 +12,7 @@ from support.core_node import CoreNode
 from support.issuer import Issuer, issuer
 
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.rejections import Refused, login_path
+from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.jwt import JwtMethod
 from holdfast.core.plugin import HandlerContext, Login, PathSpec, StorageView, Text
 from holdfast.proto.errors import InvalidArgument, Unauthenticated, Unavailable
@@ -76,7 +76,7 @@ class Tickets:
 
     async def recognise(self, ctx: HandlerContext, view: StorageView) -> Login:
         if await view.get(ctx.data["ticket"]) is not None:
-            raise Refused("it was shown before")
+            raise LoginRejected("it was shown before")
         view.put(ctx.data["ticket"], b"")
         return Login(alias="somebody")
 
@@ -195,14 +195,14 @@ async def test_logins_with_known_keys_do_not_wait_for_a_slow_server(
     node = await node_with(signer)
     node.time += 3601
     asked, answers = threading.Event(), threading.Event()
-    real = key_source.fetched_from
+    real = key_source.fetch_jwks
 
     def slow(*where: str) -> str:
         asked.set()
         answers.wait(60)
         return real(*where)
 
-    monkeypatch.setattr(key_source, "fetched_from", slow)
+    monkeypatch.setattr(key_source, "fetch_jwks", slow)
     first = asyncio.create_task(login(node, token(node, signer)))
     try:
         assert await asyncio.to_thread(asked.wait, 30)

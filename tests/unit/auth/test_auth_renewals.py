@@ -13,9 +13,9 @@ from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.common import ldap_renewal
 from holdfast.auth.common.ldap_search import Person
-from holdfast.auth.common.rejections import Refused
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.jwt.engine import JwtMethod
-from holdfast.auth.kerberos import Judged, KerberosMethod
+from holdfast.auth.kerberos import KerberosMethod, TicketVerification
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.auth.ldap import LdapMethod
 from holdfast.auth.radius import RadiusMethod
@@ -55,7 +55,7 @@ async def test_a_role_of_kubernetes_that_leaves_an_account_out_renews_none_of_it
 
 
 async def test_who_has_a_name_in_another_realm_is_another(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kerberos, "judged", lambda *_: Judged(who="ada@EXAMPLE.COM", known_by="t-1"))
+    monkeypatch.setattr(kerberos, "judged", lambda *_: TicketVerification(who="ada@EXAMPLE.COM", known_by="t-1"))
     node = await CoreNode(methods=[KerberosMethod()]).bootstrap()
     await node.ask("update", "sys/auth/kerberos", {"type": "kerberos"})
     config = {"keytab": KEYTAB, "service_account": "HTTP/vault.example.com"}
@@ -112,7 +112,7 @@ async def test_a_directory_is_asked_again_who_is_in_which_group(monkeypatch: pyt
     def says(answer: Callable[[], Person | None]) -> None:
         monkeypatch.setattr(ldap_renewal, "look_up", lambda *_: answer())
 
-    monkeypatch.setattr(ldap, "recognise", lambda *_: Person("cn=ada", ("ops",)))
+    monkeypatch.setattr(ldap, "authenticate_user", lambda *_: Person("cn=ada", ("ops",)))
     monkeypatch.setattr(ldap, "canonical_name", lambda *_: "")
     node = await node_with(LdapMethod())
     config = {"url": "ldaps://127.0.0.1:1", "userdn": "dc=x", "binddn": "cn=s", "bindpass": "x"}
@@ -160,7 +160,7 @@ async def test_an_instance_that_does_not_run_renews_no_token(monkeypatch: pytest
     await node.ask("update", "auth/aws/role/db", {"bound_vpc_id": "vpc-1"})
 
     def stopped(*_: Any) -> api.Instance:
-        raise Refused("the instance does not run")
+        raise LoginRejected("the instance does not run")
 
     def silent(*_: Any) -> api.Instance:
         raise Unavailable("EC2 does not answer")

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import threading
 
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 
 PARENT = """
 import subprocess, sys, threading, time
@@ -74,7 +74,7 @@ def test_children_of_threads_that_start_together_live_on() -> None:
 def test_a_child_that_ended_before_and_its_number_are_left_alone() -> None:
     children = [subprocess.Popen(["/bin/sleep", "60"]) for _ in range(2)]
     for child in children:
-        end_with_me(child.pid)
+        kill_on_exit(child.pid)
     children[0].kill()
     assert children[0].wait(30) == -signal.SIGKILL
     assert children[1].poll() is None

@@ -120,7 +120,7 @@ def test_a_sandbox_may_lack_what_only_helps(monkeypatch: pytest.MonkeyPatch) -> 
 def test_a_signal_that_the_terminal_sends_to_all_is_not_passed_on(
     kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, *, in_front: bool
 ) -> None:
-    monkeypatch.setattr(run, "is_in_front", lambda: in_front)
+    monkeypatch.setattr(run, "is_in_foreground", lambda: in_front)
     kept._replacing, kept._process = False, mock.Mock()
     kept._process.poll.return_value = None
     for number in (signal.SIGINT, signal.SIGTERM):

@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.client.cli import main, run
 from holdfast.client.cli.app import App
-from holdfast.client.cli.kv.paths import Place
-from holdfast.client.cli.run import Wanted
+from holdfast.client.cli.kv.paths import SecretLocation
+from holdfast.client.cli.run import EnvBinding
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import NotFound
 
@@ -17,7 +17,7 @@ DB = {"password": "one", "user-name": "ada"}
 API = {"password": "two", "url": "u"}
 
 
-def variables(*wanted: Wanted, **secrets: Mapping[str, Any]) -> Mapping[str, str]:
+def variables(*wanted: EnvBinding, **secrets: Mapping[str, Any]) -> Mapping[str, str]:
     def fields(_mount: str, name: str, *, versioned: bool) -> Mapping[str, Any]:
         assert versioned
         if not secrets[name]:
@@ -25,11 +25,11 @@ def variables(*wanted: Wanted, **secrets: Mapping[str, Any]) -> Mapping[str, str
         return secrets[name]
 
     known = mock.Mock(fields=fields)
-    places = {name: Place("secret", name, versioned=True) for name in secrets}
+    places = {name: SecretLocation("secret", name, versioned=True) for name in secrets}
     return run._read(known, places, wanted)
 
 
-WHOLE = Wanted("", "db", ""), Wanted("", "api", "")
+WHOLE = EnvBinding("", "db", ""), EnvBinding("", "api", "")
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,10 @@ def test_a_field_that_would_replace_another_or_path_is_refused(api: Mapping[str,
 
 def test_a_variable_that_is_named_wins() -> None:
     expected = {"PASSWORD": "two", "USER_NAME": "ada", "URL": "u"}
-    for wanted in ([*WHOLE, Wanted("PASSWORD", "api", "password")], [Wanted("PASSWORD", "api", "password"), *WHOLE]):
+    for wanted in (
+        [*WHOLE, EnvBinding("PASSWORD", "api", "password")],
+        [EnvBinding("PASSWORD", "api", "password"), *WHOLE],
+    ):
         assert variables(*wanted, db=DB, api=API) == expected
     assert variables(*WHOLE, db=DB, api={"password": "one"}) == {"PASSWORD": "one", "USER_NAME": "ada"}
 

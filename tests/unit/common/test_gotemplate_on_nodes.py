@@ -10,7 +10,7 @@ from holdfast.auth.common import ldap_search
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.proto.errors import InvalidArgument
 
-FACTS = usernames.Facts("display", "b", datetime.fromtimestamp(1700000000, UTC), bytes)
+FACTS = usernames.TemplateData("display", "b", datetime.fromtimestamp(1700000000, UTC), bytes)
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from holdfast.auth.common.http_client import fetch
 from holdfast.common import http, proxy
 from holdfast.common.proxy import Proxy
 from holdfast.common.tls import client_context
-from holdfast.core.audit.broker import said
+from holdfast.core.audit.broker import describe_error
 
 LIMITS = http.Limits(total_s=60, bytes_max=100)
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -98,7 +98,7 @@ def test_a_bad_response_is_an_error_that_does_not_quote_it(response: bytes, erro
     with serving(replying(response)) as url, pytest.raises(error) as raised:
         http.request("GET", url, limits=LIMITS)
     assert "secret" not in str(raised.value)
-    assert said(raised.value) == str(raised.value)  # the audit broker logs the reason, not only the class
+    assert describe_error(raised.value) == str(raised.value)  # the audit broker logs the reason, not only the class
 
 
 def test_an_invalid_header_is_an_error_that_does_not_quote_it() -> None:

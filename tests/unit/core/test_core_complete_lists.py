@@ -15,9 +15,9 @@ from holdfast.core.plugin import Operation, names
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.gateways.vault.requests import VaultRequest
-from holdfast.gateways.vault.responses import in_order
+from holdfast.gateways.vault.responses import sort_keys
 from holdfast.proto.errors import NotFound, Unauthenticated
-from holdfast.server.join.ca import Place
+from holdfast.server.join.ca import JoinEnvironment
 from holdfast.server.join.engine import join_mounts
 from holdfast.server.plugins import load
 from holdfast.storage.transaction import Transaction
@@ -35,7 +35,7 @@ async def node_with_every_plugin() -> CoreNode:
     plugins = [plugin.engine for plugin in load(())]
     methods = [engine for engine in plugins if type(engine).__module__.startswith("holdfast.auth.")]
     engines = [engine for engine in plugins if engine not in methods]
-    place = Place(cluster_name="test", cluster_ca=b"", api_ca=None, members=tuple)
+    place = JoinEnvironment(cluster_name="test", cluster_ca=b"", api_ca=None, members=tuple)
     node = await CoreNode(engines=engines, methods=methods, system=join_mounts(place)).bootstrap()
     for table, group in (("mounts", engines), ("auth", methods)):
         for engine in group:
@@ -126,7 +126,7 @@ async def test_pages_add_up_to_the_complete_list(kind: str, vault_api: bool) -> 
         except NotFound:
             return []
         if vault_api:
-            response = in_order(response, VaultRequest(operation=Operation.LIST, path=path, data=data, help=False))
+            response = sort_keys(response, VaultRequest(operation=Operation.LIST, path=path, data=data, help=False))
         assert response.data is not None
         assert list(response.data.get("key_info", response.data["keys"])) == response.data["keys"]
         return list(response.data["keys"])

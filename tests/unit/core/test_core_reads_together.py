@@ -15,7 +15,7 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Consistency, Response, StoredJson
-from holdfast.core.tokens import Known
+from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import AuditFailed, Corruption, HoldfastError, NotFound, Sealed
 from holdfast.storage.transaction import Transaction
 
@@ -76,7 +76,9 @@ async def test_a_folder_is_decided_on_once_for_all_secrets_in_it(monkeypatch: py
     decided: list[str] = []
     decide = StoredPolicies.decide
 
-    async def counted(self: StoredPolicies, txn: Transaction, known: Known, asked: AccessRequest) -> Decision:
+    async def counted(
+        self: StoredPolicies, txn: Transaction, known: AuthenticatedToken, asked: AccessRequest
+    ) -> Decision:
         decided.append(asked.path)
         return await decide(self, txn, known, asked)
 

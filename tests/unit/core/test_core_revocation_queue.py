@@ -10,11 +10,11 @@ from holdfast.core.leases.revocation_queue import (
     RATE_MIN_PER_S,
     RUNNING_MAX,
     TOGETHER_MAX,
-    Waiting,
+    RevocationQueue,
 )
 
 
-def begun(waiting: Waiting, clock_s: float) -> list[tuple[str, list[str]]]:
+def begun(waiting: RevocationQueue, clock_s: float) -> list[tuple[str, list[str]]]:
     found = []
     while (chosen := waiting.next(clock_s)) is not None:
         found.append(chosen)
@@ -22,7 +22,7 @@ def begun(waiting: Waiting, clock_s: float) -> list[tuple[str, list[str]]]:
 
 
 def test_a_mount_whose_calls_hang_keeps_none_of_another_waiting() -> None:
-    waiting = Waiting(10_000, 0.0)
+    waiting = RevocationQueue(10_000, 0.0)
     waiting.add("hangs", [f"h{n}" for n in range(500)], 0.0, together=False)
     assert len(begun(waiting, 0.0)) == CALLS_MAX_MOUNT
     waiting.add("works", [f"w{n}" for n in range(TOGETHER_MAX * 5)], 0.0, together=True)
@@ -33,7 +33,7 @@ def test_a_mount_whose_calls_hang_keeps_none_of_another_waiting() -> None:
 
 
 def test_many_mounts_whose_calls_hang_leave_room_for_another() -> None:
-    waiting = Waiting(10_000, 0.0)
+    waiting = RevocationQueue(10_000, 0.0)
     for number in range(100):
         waiting.add(f"hangs{number}", [f"{number}-{n}" for n in range(CALLS_MAX_MOUNT)], 0.0, together=False)
     hanging = begun(waiting, 0.0)
@@ -46,7 +46,7 @@ def test_many_mounts_whose_calls_hang_leave_room_for_another() -> None:
 
 
 def test_a_system_that_is_slow_is_given_fewer_at_a_time_and_more_again_when_it_is_not() -> None:
-    waiting, sizes = Waiting(10_000, 0.0), []
+    waiting, sizes = RevocationQueue(10_000, 0.0), []
     waiting.add("m", [str(n) for n in range(400)], 0.0, together=True)
     for turn in range(60):
         [first, *more] = begun(waiting, float(turn))
@@ -60,7 +60,7 @@ def test_a_system_that_is_slow_is_given_fewer_at_a_time_and_more_again_when_it_i
 
 
 def test_no_more_are_begun_than_the_rate_allows() -> None:
-    waiting = Waiting(10, 0.0)
+    waiting = RevocationQueue(10, 0.0)
     waiting.add("m", [str(n) for n in range(100)], 0.0, together=True)
     for clock_s, more in ((0.0, 10), (0.05, 0), (0.5, 5), (0.75, 2), (100.0, 10)):
         pages = begun(waiting, clock_s)
@@ -70,7 +70,7 @@ def test_no_more_are_begun_than_the_rate_allows() -> None:
 
 
 def test_fewer_are_begun_while_the_node_is_busy_and_more_again_after() -> None:
-    waiting, clock_s = Waiting(1000, 0.0), 0.0
+    waiting, clock_s = RevocationQueue(1000, 0.0), 0.0
 
     def in_a_second(late_s: float) -> int:
         nonlocal clock_s
@@ -95,7 +95,7 @@ def test_fewer_are_begun_while_the_node_is_busy_and_more_again_after() -> None:
 
 
 def test_what_is_queued_or_under_way_is_not_begun_again() -> None:
-    waiting = Waiting(1000, 0.0)
+    waiting = RevocationQueue(1000, 0.0)
     waiting.add("m", ["a", "b"], 0.0, together=False)
     [first, _] = begun(waiting, 0.0)
     waiting.add("m", ["a", "b", "c"], 0.0, together=False)
@@ -106,7 +106,7 @@ def test_what_is_queued_or_under_way_is_not_begun_again() -> None:
 
 
 def test_no_more_are_looked_for_than_are_wanted() -> None:
-    waiting = Waiting(1000, 0.0)
+    waiting = RevocationQueue(1000, 0.0)
     assert waiting.room("m") == QUEUED_MAX
     waiting.add("m", [str(n) for n in range(QUEUED_MAX)], 0.0, together=True)
     assert waiting.room("m") == 0
@@ -126,7 +126,7 @@ def test_no_more_are_looked_for_than_are_wanted() -> None:
     )
 )
 def test_bounds_hold_and_each_is_under_way_once_whatever_happens(steps: list[tuple[str, float, int]]) -> None:
-    waiting, clock_s, rate = Waiting(500, 0.0), 0.0, 500
+    waiting, clock_s, rate = RevocationQueue(500, 0.0), 0.0, 500
     running: list[tuple[str, list[str]]] = []
     total = 0
     for what, number, count in steps:

@@ -60,10 +60,10 @@ def test_a_root_token_is_recognised_and_does_not_expire() -> None:
     entry = known.entry
     assert entry.policies == ("root",)
     assert (entry.type, entry.orphan, entry.expires, entry.num_uses) == ("service", True, None, 0)
-    named = asyncio.run(tokens.named(store, entry.accessor, now=NOW))
+    named = asyncio.run(tokens.by_accessor(store, entry.accessor, now=NOW))
     assert named is not None
     assert (named.hash, named.entry) == (known.hash, known.entry)
-    assert asyncio.run(tokens.named(store, "unknown", now=NOW)) is None
+    assert asyncio.run(tokens.by_accessor(store, "unknown", now=NOW)) is None
 
 
 def test_nothing_stored_holds_the_token_or_leads_to_it_without_the_salt() -> None:

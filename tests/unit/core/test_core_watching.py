@@ -14,7 +14,7 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Operation, Request
-from holdfast.core.watch import Access, Changed, Heartbeat, Message, Resynchronize, Standing, Watch, Watches
+from holdfast.core.watch import Access, Changed, Established, Heartbeat, Message, Resynchronize, Watch, Watches
 from holdfast.core.watch.watch import WAITING_MAX
 from holdfast.engines.kv.changes import WatchedSecrets
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
@@ -92,7 +92,7 @@ async def told(watch: Watch) -> Message:
 async def stands(watch: Watch) -> int:
     """Take the messages with which a watch begins; the revision that it stands from."""
     first = await told(watch)
-    assert isinstance(first, Standing)
+    assert isinstance(first, Established)
     assert isinstance(await told(watch), Heartbeat)
     return first.revision
 
@@ -326,16 +326,16 @@ async def test_who_comes_back_gets_what_it_missed() -> None:
         await rig.put("new")
         await rig.node.ask("delete", "secret/metadata/gone")
         async with rig.watch("old", "gone", "new", since=since) as watch:
-            assert isinstance(await told(watch), Standing)
+            assert isinstance(await told(watch), Established)
             assert await change(watch) == ("gone", "destroyed", 0)
             assert await change(watch) == ("new", "written", 2)
             assert isinstance(await told(watch), Heartbeat)
         async with rig.watch("old", "/", since=since) as watch:
-            assert isinstance(await told(watch), Standing)
+            assert isinstance(await told(watch), Established)
             assert isinstance(await told(watch), Resynchronize), "what is gone from a folder leaves no trace"
         rig.watches.disturbed()
         async with rig.watch("old", since=since) as watch:
-            assert isinstance(await told(watch), Standing)
+            assert isinstance(await told(watch), Established)
             assert isinstance(await told(watch), Resynchronize), "revisions before a restore mean nothing"
 
 

@@ -15,7 +15,7 @@ from holdfast.cluster.peer.tls import Kind, load_contexts
 from holdfast.server.diagnose.cluster import judge_clock, judge_seal
 from holdfast.server.diagnose.finding import Finding, Peer
 from holdfast.server.diagnose.network import check_client_port, check_peer, check_port, resolve
-from holdfast.server.diagnose.node_status import Answer
+from holdfast.server.diagnose.node_status import NodeStatus
 from holdfast.server.pki import create_ca, issue_node
 
 TIMEOUT_S = 20.0
@@ -134,15 +134,15 @@ def test_ports_that_are_free_taken_or_unexpectedly_free() -> None:
 @pytest.mark.parametrize(
     ("answer", "result", "word"),
     [
-        (Answer(initialized=True, sealed=False, leader_id="node-2"), "pass", "node-2 leads"),
-        (Answer(initialized=True, sealed=False), "warn", "no known leader"),
-        (Answer(initialized=True, sealed=True), "warn", "sealed"),
-        (Answer(), "warn", "not initialized"),
-        (Answer(problem="it is away"), "warn", "it is away"),
-        (Answer(initialized=True, sealed=False, leader_id="x", providers=("kms (timeout)",)), "warn", "kms"),
+        (NodeStatus(initialized=True, sealed=False, leader_id="node-2"), "pass", "node-2 leads"),
+        (NodeStatus(initialized=True, sealed=False), "warn", "no known leader"),
+        (NodeStatus(initialized=True, sealed=True), "warn", "sealed"),
+        (NodeStatus(), "warn", "not initialized"),
+        (NodeStatus(problem="it is away"), "warn", "it is away"),
+        (NodeStatus(initialized=True, sealed=False, leader_id="x", providers=("kms (timeout)",)), "warn", "kms"),
     ],
 )
-def test_what_nodes_say_of_their_seal(answer: Answer, result: str, word: str) -> None:
+def test_what_nodes_say_of_their_seal(answer: NodeStatus, result: str, word: str) -> None:
     finding = judge_seal("node-2", answer)
     assert finding.result == result
     assert word in finding.detail
@@ -150,4 +150,4 @@ def test_what_nodes_say_of_their_seal(answer: Answer, result: str, word: str) ->
 
 @pytest.mark.parametrize(("ahead", "result"), [(0.2, "pass"), (-1.2, "pass"), (1.6, "warn"), (-90.0, "warn")])
 def test_clocks_that_differ_by_more_than_the_way_there_accounts_for_warn(ahead: float, result: str) -> None:
-    assert judge_clock("node-2", Answer(clock_ahead_s=ahead, uncertainty_s=0.5)).result == result
+    assert judge_clock("node-2", NodeStatus(clock_ahead_s=ahead, uncertainty_s=0.5)).result == result

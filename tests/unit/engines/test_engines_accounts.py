@@ -28,8 +28,8 @@ from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 
 
-def facts(**more: str) -> usernames.Facts:
-    return usernames.Facts("token", "web", START, Randomness("facts"), more)
+def facts(**more: str) -> usernames.TemplateData:
+    return usernames.TemplateData("token", "web", START, Randomness("facts"), more)
 
 
 def test_a_value_of_an_ldif_stays_one_whatever_it_holds() -> None:
@@ -77,10 +77,10 @@ def test_what_is_no_ldif_is_refused(text: str) -> None:
     ],
 )
 def test_templates_choose(template: str, made: str) -> None:
-    assert usernames.made(template, facts(Kind="a")) == made
+    assert usernames.generate(template, facts(Kind="a")) == made
     for broken in ("{{ else }}", "{{ end }}", "{{ if .Kind }}"):
         with pytest.raises(InvalidArgument):
-            usernames.made(broken, facts(Kind="a"))
+            usernames.generate(broken, facts(Kind="a"))
 
 
 def test_a_selector_takes_what_kubernetes_would() -> None:

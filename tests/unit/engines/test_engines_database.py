@@ -23,7 +23,7 @@ WEDNESDAY = datetime(2026, 12, 23, 13, 35, 41, tzinfo=UTC)
 
 
 def name(template: str, display_name: str = "userpass-ada", role_name: str = "readonly") -> str:
-    return usernames.made(template, usernames.Facts(display_name, role_name, WEDNESDAY, Randomness("name")))
+    return usernames.generate(template, usernames.TemplateData(display_name, role_name, WEDNESDAY, Randomness("name")))
 
 
 def test_names_have_the_form_of_vaults() -> None:

@@ -193,7 +193,9 @@ async def test_what_is_revoked_stands_in_the_list_at_once_and_the_list_is_kept_m
     later = await crl(node)
     assert later.next_update_utc > after.next_update_utc
     assert later.get_revoked_certificate_by_serial_number(second.serial_number) is None
-    assert await node.ask("list", "pki/certs/revoked") == {"keys": [first.serial_number.to_bytes(20).hex(":")]}
+    assert await node.ask("list", "pki/certs/revoked") == {
+        "keys": [first.serial_number.to_bytes(20).lstrip(b"\0").hex(":")]
+    }
 
 
 async def test_a_delta_has_what_came_after_the_whole_list() -> None:

@@ -11,11 +11,11 @@ from support.gateway import Meter
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Event
+from holdfast.gateways.azure.config import AzureConfig, resolve_host
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.azure.jwk import Jwk, private
 from holdfast.gateways.azure.keys import Use
-from holdfast.gateways.azure.places import AzurePlaces, place_of
-from holdfast.gateways.azure.requests import is_azures
+from holdfast.gateways.azure.requests import is_azure_path
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -31,7 +31,7 @@ async def told(
     *,
     host: str = "prod.vault.example.com",
     token: str | None = None,
-    places: AzurePlaces | None = None,
+    places: AzureConfig | None = None,
 ) -> tuple[int, dict[str, str], Any]:
     """The status, the headers and the JSON of an answer."""
     sent = list[Event]()
@@ -53,7 +53,7 @@ async def told(
         "extensions": {},
     }
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
-    await AzureGateway(interceptor, node.core.handle, places or AzurePlaces())(scope, receive, send)
+    await AzureGateway(interceptor, node.core.handle, places or AzureConfig())(scope, receive, send)
     found = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
     return sent[0]["status"], found, json.loads(sent[1]["body"] or b"null")
 
@@ -95,7 +95,7 @@ class Listening:
     ids=["secret", "assertion"],
 )
 async def test_a_token_comes_of_a_login(form: str, path: str, data: dict[str, str]) -> None:
-    node, places = Listening(), AzurePlaces(domain="vault.example.com")
+    node, places = Listening(), AzureConfig(domain="vault.example.com")
     body = f"grant_type=client_credentials&scope=x&{form}".encode()
     status, _, answer = await told(node, "POST", "/adfs/oauth2/token", body, places=places)
     assert (status, answer["access_token"], answer["token_type"]) == (200, "hfs.made", "Bearer")
@@ -165,7 +165,7 @@ async def test_a_byte_order_mark_and_letters_of_all_kinds_are_taken() -> None:
 async def test_nothing_is_written_to_a_mount_without_versions() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
-    places = AzurePlaces(secrets="plain")
+    places = AzureConfig(secrets="plain")
     for method, path in (("PUT", "db"), ("DELETE", "db"), ("PATCH", "db/1"), ("POST", "db/backup"), ("GET", "db")):
         status, _, _ = await told(node, method, f"/secrets/{path}?{VERSION}", b'{"value": "x"}', places=places)
         assert status >= 400
@@ -182,7 +182,7 @@ async def test_a_sealed_node_says_when_to_try_again() -> None:
 
 async def test_names_below_the_domain_are_vaults_of_their_own() -> None:
     node = await CoreNode().bootstrap()
-    places = AzurePlaces(domain="vault.example.com")
+    places = AzureConfig(domain="vault.example.com")
     await node.ask("update", "sys/namespaces/prod")
     await node.ask("update", "sys/mounts/secret", {"type": "kv"}, namespace="prod")
     await told(node, "PUT", f"/secrets/db?{VERSION}", b'{"value": "of prod"}', places=places)
@@ -203,14 +203,14 @@ async def test_names_below_the_domain_are_vaults_of_their_own() -> None:
     ],
 )
 def test_the_name_says_the_vault(host: str, resource: str, namespace: str) -> None:
-    place = place_of(host, AzurePlaces(domain="vault.example.com"))
+    place = resolve_host(host, AzureConfig(domain="vault.example.com"))
     assert (place.url, place.resource, place.namespace) == (f"https://{host}", resource, namespace)
 
 
 @pytest.mark.parametrize("host", ["", 'a"b', "a b", "a\r\nb"])
 def test_a_name_that_would_spoil_the_answer_is_refused(host: str) -> None:
     with pytest.raises(InvalidArgument):
-        place_of(host, AzurePlaces())
+        resolve_host(host, AzureConfig())
 
 
 @pytest.mark.parametrize(
@@ -226,7 +226,7 @@ def test_a_name_that_would_spoil_the_answer_is_refused(host: str) -> None:
     ],
 )
 def test_its_paths_are_distinguished_from_others(path: str, azures: bool) -> None:
-    assert is_azures(path) is azures
+    assert is_azure_path(path) is azures
 
 
 def test_what_is_encrypted_does_not_show_in_a_repr() -> None:

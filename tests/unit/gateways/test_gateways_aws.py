@@ -19,12 +19,12 @@ from holdfast.engines.kv.versions import suffix_of
 from holdfast.engines.transit import TransitEngine
 from holdfast.gateways.aws import gateway, lists, replication, secrets
 from holdfast.gateways.aws.account import Account
+from holdfast.gateways.aws.errors import code_of
 from holdfast.gateways.aws.gateway import AwsGateway
-from holdfast.gateways.aws.names import AwsPlaces, name_of, path_of, without_suffix
-from holdfast.gateways.aws.refusals import code_of
+from holdfast.gateways.aws.names import AwsConfig, name_of, path_of, without_suffix
 from holdfast.gateways.aws.replication import RECIPIENTS_PATH, STATUS_PATH
-from holdfast.gateways.aws.signature import SKEW, Signed, signed
-from holdfast.gateways.common.accesses import REST_S, KeepsAccesses
+from holdfast.gateways.aws.signature import SKEW, Signature, parse_signature
+from holdfast.gateways.common.accesses import REST_S, AccessTracker
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.common.validation import encode_page_token
@@ -55,8 +55,8 @@ def headers() -> Headers:
     return list({b"host": b"127.0.0.1:8200", **found}.items())
 
 
-def check(headers: Headers, body: bytes = BODY, later: timedelta = timedelta()) -> Signed:
-    return signed("POST", b"/", b"", headers, body, datetime.now(UTC) + later)
+def check(headers: Headers, body: bytes = BODY, later: timedelta = timedelta()) -> Signature:
+    return parse_signature("POST", b"/", b"", headers, body, datetime.now(UTC) + later)
 
 
 def test_the_load_generators_sign_as_the_gateway_expects() -> None:
@@ -119,7 +119,7 @@ def test_every_name_has_a_path_of_its_own(name: str) -> None:
 
 
 def test_an_arn_ends_with_what_tells_one_secret_from_the_next_of_its_name() -> None:
-    places = AwsPlaces(region="eu-central-1", account="123456789012")
+    places = AwsConfig(region="eu-central-1", account="123456789012")
     arn = places.arn("app", "0123456789abcdef" * 2)
     name, suffix = without_suffix(places.name_in(arn))
     assert (name, suffix) == ("app", suffix_of("0123456789abcdef" * 2))
@@ -147,7 +147,7 @@ async def test_a_secret_is_made_with_all_that_aws_lets_one_say() -> None:
 
     async def ask(operation: Callable[[Account], Awaitable[dict[str, Any]]], **members: Any) -> Any:
         call = Call(id="test", token=node.token)
-        return await operation(Account(handle, call, AwsPlaces(), msgspec.json.encode(members), node.runtime.now()))
+        return await operation(Account(handle, call, AwsConfig(), msgspec.json.encode(members), node.runtime.now()))
 
     made = await ask(
         secrets.create,
@@ -207,7 +207,7 @@ async def test_a_mount_without_versions_is_not_written_to() -> None:
     await node.ask("update", "sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
     body = b'{"Name": "app", "SecretString": "a"}'
     call = Call(id="test", token=node.token)
-    account = Account(node.core.handle, call, AwsPlaces(secrets="plain"), body, node.runtime.now())
+    account = Account(node.core.handle, call, AwsConfig(secrets="plain"), body, node.runtime.now())
     with pytest.raises(FailedPrecondition):
         await secrets.create(account)
     with pytest.raises(NotFound):
@@ -221,7 +221,7 @@ async def test_more_secrets_than_can_be_put_in_order_come_in_that_of_the_store(m
 
     async def page(**members: Any) -> Any:
         body, call = msgspec.json.encode({"MaxResults": 2, **members}), Call(id="test", token=node.token)
-        return await lists.list_secrets(Account(node.core.handle, call, AwsPlaces(), body, node.runtime.now()))
+        return await lists.list_secrets(Account(node.core.handle, call, AwsConfig(), body, node.runtime.now()))
 
     for name in "abc":
         await node.ask("update", f"secret/data/{name}", {"text": name})
@@ -247,7 +247,7 @@ async def test_an_access_key_in_use_outlives_its_period() -> None:
     asked = {"policies": ["root"], "period": "24h"}
     made = await node.ask("update", "auth/token/access-key", asked)
     interceptor = Interceptor(meter=Unmetered(), runtime=node.runtime)
-    gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, AwsPlaces(), node.runtime.now)
+    gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, AwsConfig(), node.runtime.now)
 
     async def ask() -> int:
         now, statuses = node.runtime.now(), []
@@ -260,7 +260,7 @@ async def test_an_access_key_in_use_outlives_its_period() -> None:
             text = f"AWS4-HMAC-SHA256 Credential={credential}, SignedHeaders={names}, Signature={signature}"
             return b"authorization", text.encode()
 
-        said = signed("POST", b"/", b"", [*headers, authorization("0" * 64)], body, now)
+        said = parse_signature("POST", b"/", b"", [*headers, authorization("0" * 64)], body, now)
         headers.append(authorization(said.signature_by(made["secret_access_key"])))
 
         async def receive() -> Any:
@@ -303,11 +303,11 @@ async def test_the_day_of_the_last_access_costs_one_write_a_day_and_no_read() ->
             raise Overloaded("no writes now")
         return await node.core.handle(request)
 
-    handle = KeepsAccesses(core, lambda: node.time)
+    handle = AccessTracker(core, lambda: node.time)
 
     async def ask(operation: Callable[[Account], Awaitable[dict[str, Any]]], **members: Any) -> Any:
         call = Call(id="test", token=node.token)
-        return await operation(Account(handle, call, AwsPlaces(), msgspec.json.encode(members), node.runtime.now()))
+        return await operation(Account(handle, call, AwsConfig(), msgspec.json.encode(members), node.runtime.now()))
 
     async def day() -> float | None:
         listed = (await ask(lists.list_secrets, SortBy="last-accessed-date"))["SecretList"][0]

@@ -11,7 +11,7 @@ from support.gateway import Meter, Served, served
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.gateways.asgi import Event
-from holdfast.gateways.aws import answers as aws
+from holdfast.gateways.aws import responses as aws
 from holdfast.gateways.aws.gateway import AwsGateway
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Interceptor, Outflow
@@ -101,8 +101,8 @@ async def test_so_they_are_over_http(protocol: str, monkeypatch: pytest.MonkeyPa
         else AwsGateway(interceptor, unused, unused, unused, Runtime().now)
     )
 
-    async def answer(*_request: Any) -> vault.Answer | aws.Answer:
-        return vault.Answer(200, b"x" * MIB) if protocol == "vault" else aws.Answer({"x": "x" * MIB})
+    async def answer(*_request: Any) -> vault.VaultResponse | aws.AwsResponse:
+        return vault.VaultResponse(200, b"x" * MIB) if protocol == "vault" else aws.AwsResponse({"x": "x" * MIB})
 
     monkeypatch.setattr(gateway, "_serve_request", answer)
     held = list[tuple[int, int]]()

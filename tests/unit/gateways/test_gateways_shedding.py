@@ -13,9 +13,9 @@ from support.gateway import Meter, aws_headers
 
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
-from holdfast.gateways.aws.names import AwsPlaces
+from holdfast.gateways.aws.names import AwsConfig
+from holdfast.gateways.azure.config import AzureConfig
 from holdfast.gateways.azure.gateway import AzureGateway
-from holdfast.gateways.azure.places import AzurePlaces
 from holdfast.gateways.common import shedding
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.common.shedding import Credentials, LoadShedder
@@ -208,8 +208,8 @@ async def test_each_protocol_returns_its_own_retryable_error(
         gateways = Gateways(
             grpc=GrpcGateway(interceptor, methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], front.kv)),
             vault=VaultGateway(interceptor, handle, unused, lambda: ""),
-            azure=AzureGateway(interceptor, handle, AzurePlaces()),
-            aws=AwsGateway(interceptor, handle, node.core.signer, AwsPlaces(), node.runtime.now),
+            azure=AzureGateway(interceptor, handle, AzureConfig()),
+            aws=AwsGateway(interceptor, handle, node.core.signer, AwsConfig(), node.runtime.now),
         )
         rig = Rig(node, gateways)
         rig.has_room = False

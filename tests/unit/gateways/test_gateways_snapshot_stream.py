@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from holdfast.gateways.common.interceptor import in_step
+from holdfast.gateways.common.interceptor import with_stall_timeout
 from holdfast.proto.errors import Unavailable
 
 
@@ -12,7 +12,7 @@ def test_a_part_that_goes_through_is_handed_on() -> None:
     async def part() -> int:
         return 7
 
-    assert asyncio.run(in_step(part(), stall_s=60)) == 7
+    assert asyncio.run(with_stall_timeout(part(), stall_s=60)) == 7
 
 
 def test_a_part_that_does_not_go_through_ends_the_whole() -> None:
@@ -20,4 +20,4 @@ def test_a_part_that_does_not_go_through_ends_the_whole() -> None:
         await asyncio.Event().wait()
 
     with pytest.raises(Unavailable, match="the stream stalled"):
-        asyncio.run(in_step(stuck(), stall_s=0.01))
+        asyncio.run(with_stall_timeout(stuck(), stall_s=0.01))

@@ -19,8 +19,8 @@ from holdfast.core.pipeline.idempotency import Recorder
 from holdfast.core.pipeline.write_retries import UNKNOWN_OUTCOMES_MAX
 from holdfast.core.request import Request, RequestId, Response
 from holdfast.gateways.asgi import Event
+from holdfast.gateways.azure.config import AzureConfig
 from holdfast.gateways.azure.gateway import AzureGateway
-from holdfast.gateways.azure.places import AzurePlaces
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.proto.errors import OutcomeUnknown
 from holdfast.server.forwarding import decode_request, encode_request
@@ -91,7 +91,7 @@ async def test_an_azure_write_takes_effect_once(fault: Fault) -> None:
 
     headers = [(b"host", b"vault.test"), (b"authorization", f"Bearer {node.token}".encode())]
     scope = {"method": "PUT", "raw_path": b"/secrets/x", "query_string": b"api-version=7.6", "headers": headers}
-    gateway = AzureGateway(Interceptor(meter=Meter(), runtime=node.runtime), node.core.handle, AzurePlaces())
+    gateway = AzureGateway(Interceptor(meter=Meter(), runtime=node.runtime), node.core.handle, AzureConfig())
     node.consensus.fail_next(fault)
     await gateway({**scope, "extensions": {}}, receive, send)
     assert (sent[0]["status"], await versions(node)) == (200, 1)

@@ -23,9 +23,9 @@ from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.asgi import App, Event
 from holdfast.gateways.aws.gateway import AwsGateway
-from holdfast.gateways.aws.names import AwsPlaces
+from holdfast.gateways.aws.names import AwsConfig
+from holdfast.gateways.azure.config import AzureConfig
 from holdfast.gateways.azure.gateway import AzureGateway
-from holdfast.gateways.azure.places import AzurePlaces
 from holdfast.gateways.common.bodies import BodyParser
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Interceptor
@@ -102,7 +102,7 @@ async def test_every_gateway_checks_the_token_before_it_parses(body: bytes, toke
     node, malformed = await CoreNode().bootstrap(), body + b"!"
     put = kv_pb2.PutRequest(path="a", data=malformed).SerializeToString()
     execute = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_WRITE, path="secret/data/a", data=malformed)
-    azure = AzureGateway(_interceptor(), node.core.handle, AzurePlaces())
+    azure = AzureGateway(_interceptor(), node.core.handle, AzureConfig())
 
     async def statuses(token: str) -> list[object]:
         headers = {"host": "vault.example.com", "authorization": f"Bearer {token}"}
@@ -138,7 +138,7 @@ async def test_a_login_takes_no_large_body(body: bytes) -> None:
 
 
 async def _untag(node: CoreNode, token: str, count: int) -> dict[str, str]:
-    aws = AwsGateway(_interceptor(), node.core.handle, node.core.signer, AwsPlaces(), lambda: datetime.now(UTC))
+    aws = AwsGateway(_interceptor(), node.core.handle, node.core.signer, AwsConfig(), lambda: datetime.now(UTC))
     body = json.dumps({"SecretId": "a", "TagKeys": [str(number) for number in range(count)]}).encode()
     sent = await _respond(aws, "/", body, aws_headers("UntagResource", body, "test", token, token))
     error: dict[str, str] = json.loads(sent[1]["body"])
@@ -156,7 +156,7 @@ async def test_the_lists_of_aws_and_azure_are_bounded_for_a_valid_token() -> Non
     node = await CoreNode().bootstrap()
     assert "length <= 64" in (await _untag(node, node.token, 65))["message"]
     assert "more than 4096 JSON values" in (await _untag(node, node.token, 5000))["message"]
-    azure = AzureGateway(_interceptor(), node.core.handle, AzurePlaces())
+    azure = AzureGateway(_interceptor(), node.core.handle, AzureConfig())
     headers = {"host": "vault.example.com", "authorization": f"Bearer {node.token}"}
     assert (
         b"more than 4096 JSON values" in (await _respond(azure, "/secrets/a", MANY_VALUES, headers, "PUT"))[1]["body"]
@@ -166,7 +166,7 @@ async def test_the_lists_of_aws_and_azure_are_bounded_for_a_valid_token() -> Non
 
 
 async def test_the_login_form_of_azure_is_limited() -> None:
-    azure = AzureGateway(_interceptor(), (await CoreNode().bootstrap()).core.handle, AzurePlaces())
+    azure = AzureGateway(_interceptor(), (await CoreNode().bootstrap()).core.handle, AzureConfig())
     sent = await _respond(azure, "/adfs/oauth2/token", b"a=" + b"%" * UNAUTHENTICATED_BYTES_MAX, {"host": "vault"})
     assert sent[0]["status"] == 400
     assert b"the form is larger" in sent[1]["body"]

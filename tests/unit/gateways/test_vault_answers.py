@@ -8,10 +8,10 @@ from holdfast.common import json_codec
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.write_path import REFUSED_BY
 from holdfast.core.request import Operation, RawBody, Response
-from holdfast.gateways.vault.differences import why_absent
-from holdfast.gateways.vault.health import health_answer, split_query
-from holdfast.gateways.vault.refusals import refusal
-from holdfast.gateways.vault.responses import NOT_THERE, NOTHING, answer_of
+from holdfast.gateways.vault.differences import explain_unsupported
+from holdfast.gateways.vault.errors import error_response
+from holdfast.gateways.vault.health import health_response, split_query
+from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, build_response
 from holdfast.proto.errors import (
     AlreadyExists,
     AlreadyInitialized,
@@ -28,13 +28,16 @@ from holdfast.proto.errors import (
 
 
 def answer(response, operation=Operation.READ, path="secret/data/app"):
-    status, body, *_ = answer_of(response, operation, path, "id-1")
+    status, body, *_ = build_response(response, operation, path, "id-1")
     return status, json.loads(body) if body else None
 
 
 def test_numbers_are_answered_as_they_were_written() -> None:
     stored = json_codec.loads('{"price":3.10}')
-    assert b'"data":{"price":3.10}' in answer_of(Response(data=stored), Operation.READ, "secret/data/app", "id-1").body
+    assert (
+        b'"data":{"price":3.10}'
+        in build_response(Response(data=stored), Operation.READ, "secret/data/app", "id-1").body
+    )
 
 
 def test_an_answer_has_vaults_envelope() -> None:
@@ -60,7 +63,7 @@ def test_answers_of_sys_have_their_members_at_the_top_too_and_none_hides_the_env
 
 def test_what_is_no_json_object_is_sent_as_it_is_and_nothing_stored_is_taken_for_it() -> None:
     raw = RawBody(content_type="text/plain", body=b"a 1", status=202)
-    assert answer_of(Response(raw=raw), Operation.READ, "sys/metrics", "id-1") == (202, b"a 1", (), b"text/plain")
+    assert build_response(Response(raw=raw), Operation.READ, "sys/metrics", "id-1") == (202, b"a 1", (), b"text/plain")
     stored = {"http_raw_body": "YQ==", "http_content_type": "text/html", "raw": {"content_type": "text/html"}}
     assert answer(Response(data=stored))[1]["data"] == stored
 
@@ -74,9 +77,9 @@ def test_clients_get_the_version_of_the_api_as_a_semantic_one(path) -> None:
 
 @pytest.mark.parametrize("path", ["sys/raw", "sys/raw/core/keyring", "sys/config/cors", "sys/mfa/method/totp/x"])
 def test_what_vault_has_and_holdfast_lacks_is_explained(path) -> None:
-    assert why_absent(path).startswith("this path is not supported: ")
-    assert not why_absent("sys/rawer")
-    assert not why_absent("secret/data/x")
+    assert explain_unsupported(path).startswith("this path is not supported: ")
+    assert not explain_unsupported("sys/rawer")
+    assert not explain_unsupported("secret/data/x")
 
 
 def test_a_write_with_nothing_to_answer_has_no_content() -> None:
@@ -87,7 +90,7 @@ def test_a_write_with_nothing_to_answer_has_no_content() -> None:
 def test_what_is_not_there_is_404_with_no_error() -> None:
     assert answer(Response()) == (404, {"errors": []})
     assert answer(Response(data={"keys": []}), Operation.LIST) == (404, {"errors": []})
-    assert refusal(NotFound("no secret is stored at this path")) == NOT_THERE
+    assert error_response(NotFound("no secret is stored at this path")) == NOT_FOUND
 
 
 def test_a_path_that_nothing_serves_is_404_with_a_reason() -> None:
@@ -95,7 +98,7 @@ def test_a_path_that_nothing_serves_is_404_with_a_reason() -> None:
         ("a/b", 'no handler for route "a/b". route entry not found. '),
         ("sys/b", "unsupported path: "),
     ):
-        status, body, *_ = refusal(NotFound("why", details=NO_ROUTE), path)
+        status, body, *_ = error_response(NotFound("why", details=NO_ROUTE), path)
         assert (status, json.loads(body)["errors"]) == (404, [f"{phrase}why"])
 
 
@@ -119,7 +122,7 @@ def test_a_deleted_version_is_404_with_what_is_left_of_it() -> None:
     ],
 )
 def test_refusals_have_vaults_statuses(error, status) -> None:
-    found, body, *_ = refusal(error)
+    found, body, *_ = error_response(error)
     assert found == status
     [message] = json.loads(body)["errors"]
     assert message.endswith("x")
@@ -149,7 +152,7 @@ def test_refusals_have_vaults_statuses(error, status) -> None:
     ],
 )
 def test_refusals_have_the_phrases_that_scripts_look_for(error, path, status, phrase) -> None:
-    found, body, *_ = refusal(error, path, "PUT")
+    found, body, *_ = error_response(error, path, "PUT")
     assert (found, json.loads(body)["errors"]) == (status, [f"{phrase}: x"])
 
 
@@ -160,12 +163,12 @@ def test_what_was_gone_before_is_revoked_disabled_and_cancelled_without_a_fault(
         (NotFound("x"), "DELETE", "sys/audit/file"),
         (FailedPrecondition("x"), "DELETE", "sys/generate-root/attempt"),
     ):
-        assert refusal(error, path, method) == NOTHING
-        assert refusal(error, path) != NOTHING
+        assert error_response(error, path, method) == NO_CONTENT
+        assert error_response(error, path) != NO_CONTENT
 
 
 def test_a_change_of_what_is_not_there_says_what_is_missing() -> None:
-    status, body, *_ = refusal(NotFound("no such node"), "sys/storage/raft/remove-peer", "PUT")
+    status, body, *_ = error_response(NotFound("no such node"), "sys/storage/raft/remove-peer", "PUT")
     assert (status, json.loads(body)) == (404, {"errors": ["no such node"]})
 
 
@@ -189,15 +192,15 @@ def test_a_change_of_what_is_not_there_says_what_is_missing() -> None:
 def test_health_says_the_state_by_the_status_that_was_asked_for(state, query, status) -> None:
     codes, others = split_query({**query, "other": "1"})
     assert others == {"other": "1"}
-    assert health_answer({"state": state}, codes)[0] == status
+    assert health_response({"state": state}, codes)[0] == status
 
 
 def test_a_health_status_must_be_one() -> None:
     with pytest.raises(InvalidArgument):
-        health_answer({"state": "active"}, {"activecode": "99"})
+        health_response({"state": "active"}, {"activecode": "99"})
 
 
 def test_an_openid_client_learns_in_its_own_words_that_its_token_is_not_valid() -> None:
-    status, body, headers, _ = refusal(Unauthenticated("ended"), "identity/oidc/provider/default/userinfo")
+    status, body, headers, _ = error_response(Unauthenticated("ended"), "identity/oidc/provider/default/userinfo")
     assert (status, json.loads(body)["error"]) == (401, "invalid_token")
     assert headers == ((b"www-authenticate", b'Bearer error="invalid_token"'),)

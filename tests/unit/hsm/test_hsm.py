@@ -16,7 +16,7 @@ from support.core_node import CoreNode
 from support.softhsm import PIN, SoftHsm, make_softhsm
 
 from holdfast.cluster.hsm import processes
-from holdfast.cluster.hsm.orders import HsmSettings
+from holdfast.cluster.hsm.messages import HsmSettings
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.core.plugin.contract import inline
 from holdfast.core.plugin.helpers.crypto.hsm import TAKEN_S

@@ -25,7 +25,7 @@ from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX
 from holdfast.cluster.peer.session import Opening
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.tls import Kind
-from holdfast.cluster.peer.wire import Call, Cancel, Failure, Reply, decode_answer, decode_request, encode_message
+from holdfast.cluster.peer.wire import Call, Cancel, Failure, Reply, decode_reply, decode_request, encode_message
 from holdfast.proto.errors import (
     BY_REASON,
     HoldfastError,
@@ -259,7 +259,7 @@ async def test_the_serving_node_keeps_the_callers_deadline_itself(certs: Certs) 
         async with stranger(one.network.address, certs.context("node-2", Kind.CALL)) as caller:
             assert await caller.frame() == WELCOME
             caller.send(encode_message(Call(1, "hang", 20, b"")))
-            answer = decode_answer(await caller.frame())
+            answer = decode_reply(await caller.frame())
             assert isinstance(answer, Failure)
             assert isinstance(answer.error(), OutcomeUnknown)
 
@@ -335,7 +335,7 @@ async def test_the_serving_end_counts_for_itself(certs: Certs) -> None:
             assert await caller.frame() == WELCOME
             caller.send(encode_message(Call(1, "hang", 10**6, b"")))
             caller.send(encode_message(Call(2, "hang", 10**6, b"")))
-            answer = decode_answer(await caller.frame())
+            answer = decode_reply(await caller.frame())
             assert isinstance(answer, Failure)
             assert (answer.id, answer.reason) == (2, "RESOURCE_EXHAUSTED")
             caller.send(encode_message(Cancel(1)))

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from support.raft_rig import Alone, member, raises
 
-from holdfast.cluster.raft.autopilot import Autopilot, AutopilotConfig, ServerView, checked
+from holdfast.cluster.raft.autopilot import Autopilot, AutopilotConfig, ServerView, validate_config
 from holdfast.cluster.raft.messages import Append, AppendReply, PreVote, PreVoteReply, Vote, VoteReply
 from holdfast.proto.errors import InvalidArgument
 
@@ -105,7 +105,7 @@ def test_what_is_left_has_min_quorum_voters_and_a_healthy_quorum() -> None:
      ({"min_quorum": 2**60}, "configuration"), ({"server_stabilization_time_s": -1.0}, "configuration")],
 )  # fmt: skip
 def test_a_configuration_that_makes_no_sense_is_refused(change: dict[str, object], field: str) -> None:
-    error = raises(lambda: checked(msgspec.structs.replace(AutopilotConfig(), **change)))
+    error = raises(lambda: validate_config(msgspec.structs.replace(AutopilotConfig(), **change)))
     assert isinstance(error, InvalidArgument)
     assert error.field == field
 

@@ -4,7 +4,7 @@ import pytest
 from support.memory_store import MemoryStore
 from support.raft_rig import Alone, entries_of, put, raises
 
-from holdfast.cluster.raft.divergence import SAMPLES_KEPT, Comparison, Reporting, StateMark
+from holdfast.cluster.raft.divergence import SAMPLES_KEPT, Comparison, FollowerComparison, StateMark
 from holdfast.cluster.raft.messages import Append, AppendReply
 from holdfast.cluster.raft.scrub import STEP_BYTES, Scrub
 from holdfast.cluster.raft.state_machine import DATA, DIGESTS_KEPT, StateMachine
@@ -69,7 +69,7 @@ def test_reports_come_late_and_of_other_indexes() -> None:
 
 
 def test_a_member_reports_on_the_latest_sample_that_it_has_come_to() -> None:
-    reporting = Reporting()
+    reporting = FollowerComparison()
     assert reporting.due(100) == 0
     for index in (5, 9, 12):
         reporting.received(mark(index), StateMark())
@@ -77,7 +77,7 @@ def test_a_member_reports_on_the_latest_sample_that_it_has_come_to() -> None:
 
 
 def test_a_member_that_differs_from_what_is_agreed_stops() -> None:
-    reporting = Reporting()
+    reporting = FollowerComparison()
     reporting.received(mark(5), mark(5))
     reporting.compare(mark(4, WRONG))
     reporting.compare(mark(5))

@@ -8,7 +8,7 @@ from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.raft.entries import Kind, Position, follow
 from holdfast.cluster.raft.messages import Append, AppendReply, PreVote, PreVoteReply, TimeoutNow, Vote, VoteReply
-from holdfast.cluster.raft.vote_rules import may_stand, may_vote
+from holdfast.cluster.raft.vote_rules import may_campaign, may_vote
 
 
 def fresh(cluster: str = "abc") -> Alone:
@@ -203,7 +203,7 @@ def test_the_rules() -> None:
     assert not may_vote(vouched=False, founded=False, last_index=1, founding=False)
     assert not may_vote(vouched=False, founded=True, last_index=1, founding=True)
     assert not may_vote(vouched=False, founded=False, last_index=0, founding=True)
-    assert may_stand(vouched=True, founded=True, last_index=9)
-    assert may_stand(vouched=False, founded=False, last_index=1)
-    assert not may_stand(vouched=False, founded=True, last_index=1)
-    assert not may_stand(vouched=False, founded=False, last_index=2)
+    assert may_campaign(vouched=True, founded=True, last_index=9)
+    assert may_campaign(vouched=False, founded=False, last_index=1)
+    assert not may_campaign(vouched=False, founded=True, last_index=1)
+    assert not may_campaign(vouched=False, founded=False, last_index=2)

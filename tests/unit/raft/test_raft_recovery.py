@@ -12,7 +12,14 @@ from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.entries import Entry, Kind, follow
 from holdfast.cluster.raft.journal import Journal
-from holdfast.cluster.raft.lineage import ID_BYTES, RECOVERIES_MAX, Kinship, Verdict, judge, kinship
+from holdfast.cluster.raft.lineage import (
+    ID_BYTES,
+    RECOVERIES_MAX,
+    LineageRelation,
+    PeerDecision,
+    compare_lineages,
+    judge,
+)
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.recovery import TERM_STEP, Survivor, plan, recover, survey
 from holdfast.cluster.raft.snapshot_install import reconcile
@@ -242,34 +249,34 @@ def test_a_crash_anywhere_in_a_recovery_leaves_the_old_membership_or_the_new_one
 @pytest.mark.parametrize(
     ("own", "other", "expected"),
     [
-        (b"", b"", Kinship.SAME),
-        (FIRST, FIRST, Kinship.SAME),
-        (b"", FIRST, Kinship.AHEAD),
-        (FIRST, b"", Kinship.BEHIND),
-        (FIRST, FIRST + SECOND, Kinship.AHEAD),
-        (FIRST, SECOND, Kinship.FOREIGN),
-        (FIRST + SECOND, FIRST + FIRST, Kinship.FOREIGN),
+        (b"", b"", LineageRelation.SAME),
+        (FIRST, FIRST, LineageRelation.SAME),
+        (b"", FIRST, LineageRelation.AHEAD),
+        (FIRST, b"", LineageRelation.BEHIND),
+        (FIRST, FIRST + SECOND, LineageRelation.AHEAD),
+        (FIRST, SECOND, LineageRelation.FOREIGN),
+        (FIRST + SECOND, FIRST + FIRST, LineageRelation.FOREIGN),
     ],
 )
-def test_lineages_are_compared_by_what_they_begin_with(own: bytes, other: bytes, expected: Kinship) -> None:
-    assert kinship(own, other) is expected
+def test_lineages_are_compared_by_what_they_begin_with(own: bytes, other: bytes, expected: LineageRelation) -> None:
+    assert compare_lineages(own, other) is expected
 
 
 @pytest.mark.parametrize(
     ("own", "peer", "vouched", "lives", "expected"),
     [
-        (b"", b"", True, True, Verdict.SPEAK),
-        (FIRST, b"", True, True, Verdict.SPEAK),
-        (b"", FIRST, False, False, Verdict.FOUNDED),
-        (b"", FIRST, False, True, Verdict.FOUNDED),
-        (b"", FIRST, True, False, Verdict.LEFT_BEHIND),
-        (b"", FIRST, True, True, Verdict.REFUSE),
-        (FIRST, SECOND, True, False, Verdict.REFUSE),
-        (FIRST, SECOND, False, False, Verdict.REFUSE),
+        (b"", b"", True, True, PeerDecision.SPEAK),
+        (FIRST, b"", True, True, PeerDecision.SPEAK),
+        (b"", FIRST, False, False, PeerDecision.FOUNDED),
+        (b"", FIRST, False, True, PeerDecision.FOUNDED),
+        (b"", FIRST, True, False, PeerDecision.LEFT_BEHIND),
+        (b"", FIRST, True, True, PeerDecision.REFUSE),
+        (FIRST, SECOND, True, False, PeerDecision.REFUSE),
+        (FIRST, SECOND, False, False, PeerDecision.REFUSE),
     ],
 )
 def test_a_node_that_was_given_up_stops_unless_it_belongs_to_something_alive(
-    own: bytes, peer: bytes, vouched: bool, lives: bool, expected: Verdict
+    own: bytes, peer: bytes, vouched: bool, lives: bool, expected: PeerDecision
 ) -> None:
     assert judge(own, peer, vouched=vouched, has_led_or_heard=lives) is expected
 

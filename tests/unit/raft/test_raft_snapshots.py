@@ -19,7 +19,7 @@ from holdfast.cluster.raft.messages import (
     SnapshotOffer,
     SnapshotProgress,
 )
-from holdfast.cluster.raft.snapshot_sender import check_of
+from holdfast.cluster.raft.snapshot_sender import chunk_checksum
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.raft.timing import Limits
 from holdfast.proto.errors import Corruption, Diverged, HoldfastError, NoSpace, StorageFailed
@@ -60,7 +60,7 @@ class Leader:
         data = self.copy.read(offset, size)
         last = offset + len(data) == self.size
         end = (self.digest() if digest is None else digest) if last else b""
-        return SnapshotChunk(self.term, ID, offset, data, check_of(offset, data), end)
+        return SnapshotChunk(self.term, ID, offset, data, chunk_checksum(offset, data), end)
 
     def send(self, offset: int = 0, until: int | None = None, *, digest: bytes | None = None) -> None:
         for at in range(offset, self.size if until is None else until, 100):
@@ -224,8 +224,8 @@ def test_a_damaged_chunk_costs_the_session_and_nothing_else() -> None:
     for damaged in (
         SnapshotChunk(3, ID, 0, b"x" + good.data[1:], good.check),
         SnapshotChunk(3, ID, 0, good.data, good.check, bytes(32)),
-        SnapshotChunk(3, ID, 0, b"", check_of(0, b"")),
-        SnapshotChunk(3, ID, 0, bytes(leader.size + 1), check_of(0, bytes(leader.size + 1))),
+        SnapshotChunk(3, ID, 0, b"", chunk_checksum(0, b"")),
+        SnapshotChunk(3, ID, 0, bytes(leader.size + 1), chunk_checksum(0, bytes(leader.size + 1))),
     ):
         with pytest.raises(MalformedMessage):
             node.hear("b", damaged)

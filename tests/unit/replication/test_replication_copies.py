@@ -59,7 +59,7 @@ async def test_a_secondary_does_not_follow_a_primary_that_lost_what_it_has() -> 
         source, receiver = (await a.leading()).source, (await b.leading()).receiver
         place = source._place
 
-        def another(index: int, digest: bytes) -> wire.Place:
+        def another(index: int, digest: bytes) -> wire.LogPosition:
             return msgspec.structs.replace(place(index, digest), lineage=b"another")
 
         source._place = another  # type: ignore[method-assign]
@@ -122,7 +122,7 @@ async def test_a_write_that_going_back_undid_takes_effect_when_it_is_sent_again(
         receiver, reporter, undone = (await b.leading()).receiver, (await b.leading()).reporter, []
         inner = receiver.commit
 
-        async def commit(changes: Any, place: wire.Place, bookmark: Bookmark) -> None:
+        async def commit(changes: Any, place: wire.LogPosition, bookmark: Bookmark) -> None:
             changes = tuple(changes)
             await inner(changes, place, bookmark)
             if not bookmark.whole and (requests := [change.request for change in changes if change.request]):

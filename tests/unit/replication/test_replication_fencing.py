@@ -12,7 +12,7 @@ from support.two_clusters import clusters, copy, follow, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.fencing import SIDE_EFFECT_S
-from holdfast.cluster.replication.records import Mode, Standing
+from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal import key_policy
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin import StorageView
@@ -34,7 +34,7 @@ class RotatingEngine(AccountsEngine):
         return False
 
 
-def standing_of(cluster: KeyedCluster) -> Standing:
+def standing_of(cluster: KeyedCluster) -> ReplicationState:
     standing = cluster.parts["a"].standings.current
     assert standing is not None
     return standing

@@ -7,7 +7,7 @@ from support.keyed_clusters import KeyedCluster, keyed_clusters
 from support.two_clusters import until
 from support.virtual_time import virtual
 
-from holdfast.cluster.replication.records import Mode, Standing
+from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.proto.errors import Corruption, FailedPrecondition
 from holdfast.server.replication.revocation import revoke_secondary
@@ -16,7 +16,7 @@ from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 from holdfast.storage.keyring import Keyring
 
 
-def standing(cluster: KeyedCluster) -> Standing:
+def standing(cluster: KeyedCluster) -> ReplicationState:
     found = cluster.parts["a"].standings.current
     assert found is not None
     return found

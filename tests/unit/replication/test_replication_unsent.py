@@ -11,7 +11,7 @@ from support.core_node import CoreNode, settled
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
-from holdfast.cluster.replication.unsent import Part
+from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.engines.transit import TransitEngine
@@ -55,16 +55,16 @@ class Failover:
     async def commit(self, batch: Batch) -> bool:
         return isinstance(await self.paris.consensus.propose(batch, timeout_s=1), Applied)
 
-    def parts(self) -> list[Part]:
+    def parts(self) -> list[UnsentPart]:
         """One part for each record, so that related records are never in the same part."""
         records, fork = self.london.consensus.records, self.fork
         parts = [
-            Part("london", 0, self.keyring, ((key, record.revision.to_bytes(8, "big") + record.value),), (), fork)
+            UnsentPart("london", 0, self.keyring, ((key, record.revision.to_bytes(8, "big") + record.value),), (), fork)
             for key, record in records.items()
             if record.revision > fork.after or key.startswith(fork.gaps)
         ]
         deletions = tuple(Deletion(key, fork.after + 1) for key in self.before - records.keys())
-        return [*parts, Part("london", 0, self.keyring, (), deletions, fork)]
+        return [*parts, UnsentPart("london", 0, self.keyring, (), deletions, fork)]
 
     @property
     def unsent(self) -> UnsentChanges:

@@ -4,7 +4,7 @@ from support.connected_clusters import ConnectedCluster, primary_and_secondary
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
-from holdfast.core.watch import Changed, Heartbeat, Resynchronize, Standing
+from holdfast.core.watch import Changed, Established, Heartbeat, Resynchronize
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 
 
@@ -16,7 +16,7 @@ async def resume(cluster: ConnectedCluster, since: int) -> tuple[list[type], int
         async for message in watch:
             if isinstance(message, Heartbeat):
                 return kinds, message.revision
-            if not isinstance(message, Standing):
+            if not isinstance(message, Established):
                 kinds.append(type(message))
     raise AssertionError("a watch ends with an error")
 

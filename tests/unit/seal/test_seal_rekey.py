@@ -14,7 +14,7 @@ from holdfast.cluster.raft.consensus import Applied, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import generate_root, rekey
 from holdfast.cluster.seal.generate_root import GenerateRoot, make_otp
-from holdfast.cluster.seal.recipients import Recipients, checked
+from holdfast.cluster.seal.recipients import Recipients, validate_recipients
 from holdfast.cluster.seal.records import SEAL_KEY, decode_config
 from holdfast.cluster.seal.rekey import NewShares, Rekey
 from holdfast.cluster.seal.seal import SealManager
@@ -185,7 +185,7 @@ async def test_shares_encrypted_to_openpgp_keys_are_read_by_their_holders_alone(
         armored, other = (str(holder.extract_certificate()) for holder in holders)
         keys = [armored, base64.encodebytes(bytes(holders[1].extract_certificate())).decode()]  # over several lines
         assert other.startswith("-----BEGIN PGP")
-        recipients = checked("pgp", keys, 2)
+        recipients = validate_recipients("pgp", keys, 2)
         began = await ceremony.init(shares=2, threshold=2, verify=True, recipients=recipients)
         assert began.fingerprints == recipients.fingerprints()
         made = await give_all(ceremony, shares)
@@ -201,7 +201,7 @@ async def test_shares_encrypted_to_openpgp_keys_are_read_by_their_holders_alone(
 async def test_shares_encrypted_to_age_recipients_are_read_by_their_holders() -> None:
     async with rekeying() as (_, _, shares, ceremony):
         identities = [pyrage.x25519.Identity.generate() for _ in range(3)]
-        recipients = checked("age", [str(identity.to_public()) for identity in identities], 3)
+        recipients = validate_recipients("age", [str(identity.to_public()) for identity in identities], 3)
         await ceremony.init(shares=3, threshold=2, verify=False, recipients=recipients)
         made = await give_all(ceremony, shares)
         assert made.fingerprints == recipients.keys
@@ -233,7 +233,7 @@ E5HnJnpr5X4A/0+N3A2nIEDBaNBh8lvrlZ8gyG1edB5tPgovQ3dpX9GaAP98seSK3r8yo6kZSct1FfKO
 )
 def test_keys_that_cannot_be_used_are_refused_before_anything_begins(kind: str, keys: list[str], problem: str) -> None:
     with pytest.raises(InvalidArgument, match=problem) as refused:
-        checked(kind, keys, 1)
+        validate_recipients(kind, keys, 1)
     assert refused.value.field == ("pgp_keys" if kind == "pgp" else "age_recipients")
     assert "backtrace" not in refused.value.message
 
@@ -241,7 +241,7 @@ def test_keys_that_cannot_be_used_are_refused_before_anything_begins(kind: str, 
 def test_a_node_without_the_library_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(__import__("sys").modules, "pyrage", None)
     with pytest.raises(Unimplemented, match=r"holdfast-secrets\[age\]"):
-        checked("age", ["age1x"], 1)
+        validate_recipients("age", ["age1x"], 1)
 
 
 # --- a root token

@@ -15,7 +15,7 @@ from holdfast.cluster.raft.consensus import Member, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import key_sender
 from holdfast.cluster.seal.key_receiver import KeyReceiver
-from holdfast.cluster.seal.key_sender import ASK_CALL, DELIVER_CALL, OFFER_CALL, Delivery, KeySender, Result
+from holdfast.cluster.seal.key_sender import ASK_CALL, DELIVER_CALL, OFFER_CALL, Delivery, KeySender, UnsealResult
 from holdfast.cluster.seal.key_transfer import KeyRequest, PendingKey, wrap
 from holdfast.cluster.seal.shares import Shares
 from holdfast.proto.errors import (
@@ -240,14 +240,14 @@ async def test_a_ceremony_unseals_every_member_without_anyone_being_configured_t
     async with three_nodes(share=False) as three:
         first, *others = three.nodes
         assert await first.giver.unseal_members() == [
-            Result("node-2", unsealed=True),
-            Result("node-3", unsealed=True),
+            UnsealResult("node-2", unsealed=True),
+            UnsealResult("node-3", unsealed=True),
         ]
         assert not any(node.seal.sealed for node in others)
         assert first.handovers == [("ceremony", "given")] * 2
         assert await first.giver.unseal_members() == [
-            Result("node-2", unsealed=True, already=True),
-            Result("node-3", unsealed=True, already=True),
+            UnsealResult("node-2", unsealed=True, already=True),
+            UnsealResult("node-3", unsealed=True, already=True),
         ]
 
 
@@ -279,7 +279,7 @@ async def test_what_was_not_asked_for_twice_delivered_late_or_wrong_does_not_uns
 
         async def offer(giver: Node) -> KeyRequest:
             raw = await giver.port.call("node-2", OFFER_CALL, b"", timeout_s=1)
-            request = msgspec.msgpack.decode(raw, type=key_sender.Offered).request
+            request = msgspec.msgpack.decode(raw, type=key_sender.OfferResponse).request
             assert request is not None
             return request
 

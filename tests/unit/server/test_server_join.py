@@ -29,7 +29,7 @@ from holdfast.proto.errors import (
 )
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.join import client, join_token
-from holdfast.server.join.ca import Place
+from holdfast.server.join.ca import JoinEnvironment
 from holdfast.server.join.engine import TOKENS_MAX, join_mounts
 from holdfast.server.join.join_token import JoinToken
 from holdfast.server.join.records import StoredNode, StoredToken, decode
@@ -51,7 +51,9 @@ class Joins:
     def __init__(self, folder: Path) -> None:
         self.ca = create_ca(folder / "ca", "production", now=NOW)
         self.ca_pem = self.ca.cert_file.read_bytes()
-        self.place = Place("production", self.ca_pem, x509.load_pem_x509_certificate(self.ca_pem), lambda: MEMBERS)
+        self.place = JoinEnvironment(
+            "production", self.ca_pem, x509.load_pem_x509_certificate(self.ca_pem), lambda: MEMBERS
+        )
 
     async def start(self, **changes: Any) -> CoreNode:
         node = await CoreNode(system=join_mounts(replace(self.place, **changes))).bootstrap()
@@ -308,7 +310,7 @@ def test_failed_attempts_are_bounded_by_address_and_together() -> None:
 
 
 def test_a_machine_with_files_of_an_earlier_node_asks_nobody(tmp_path: Path) -> None:
-    wanted = client.Wanted("node-4", tmp_path, tmp_path / "data", "10.0.0.4:8201", "10.0.0.4:8200")
+    wanted = client.JoinSettings("node-4", tmp_path, tmp_path / "data", "10.0.0.4:8201", "10.0.0.4:8200")
     wanted.config_file.write_text("node_id: node-4\n")
     token = JoinToken(bytes(32), ("127.0.0.1:1",), bytes(32))
     with pytest.raises(HoldfastError, match=r"node\.yaml exists"):

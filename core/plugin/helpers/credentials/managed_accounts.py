@@ -25,7 +25,7 @@ async def manage(view: StorageView, account: str, by: str) -> None:
     view.put(_path(account), by.encode())
 
 
-def leave(view: StorageView, account: str) -> None:
+def release(view: StorageView, account: str) -> None:
     """Release an account, so that another record can manage it."""
     view.delete(_path(account))
 

@@ -12,7 +12,7 @@ import msgspec
 from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.helpers.credentials.managed_accounts import leave, manage
+from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
 from holdfast.core.plugin.helpers.credentials.rotation import Rotation
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.request import Response
@@ -81,7 +81,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         after = self._changed(before, {key: value for key, value in ctx.data.items() if value is not None})
         skip_rotation = await self._admit(ctx, view, before, after)
         if before is not None and self._account(before) != self._account(after):
-            leave(view, self._account(before))
+            release(view, self._account(before))
         await manage(view, self._account(after), f"{self.path}/{name}")
         if before is None and not skip_rotation:
             return await self._rotation.begin(ctx, view, name, None, after)
@@ -114,7 +114,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
 
     def _forget(self, view: StorageView, name: str, role: R) -> None:
         self._rotation.delete(view, name, role)
-        leave(view, self._account(role))
+        release(view, self._account(role))
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate a role's password now."""

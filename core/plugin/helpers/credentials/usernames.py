@@ -32,7 +32,7 @@ _UNFIT = re.compile(r"[^A-Za-z0-9_.@-]")
 
 
 @dataclass(frozen=True)
-class Facts:
+class TemplateData:
     """The data of a template. display_name: the caller's. more: additional fields, by name."""
 
     display_name: str
@@ -47,7 +47,10 @@ def check(template: str, more: Mapping[str, str] | None = None) -> None:
 
     If two leases shared a name, revoking one would drop the other's user."""
     now = datetime.fromtimestamp(0).astimezone()
-    names = {made(template, Facts("display", "role", now, partial(_repeated, byte), more or {})) for byte in (1, 2)}
+    names = {
+        generate(template, TemplateData("display", "role", now, partial(_repeated, byte), more or {}))
+        for byte in (1, 2)
+    }
     if len(names) == 1:
         _refuse("has no random part, so two users could get the same name: add {{random 20}}")
 
@@ -57,7 +60,7 @@ def plain(text: str) -> str:
     return _UNFIT.sub("-", text)
 
 
-def made(template: str, facts: Facts, *, length_max: int = _LENGTH_MAX) -> str:
+def generate(template: str, facts: TemplateData, *, length_max: int = _LENGTH_MAX) -> str:
     """Generate a username that needs no quoting. Raises InvalidArgument."""
     name = plain(filled(template, facts))
     if not 0 < len(name) <= length_max:
@@ -65,7 +68,7 @@ def made(template: str, facts: Facts, *, length_max: int = _LENGTH_MAX) -> str:
     return name
 
 
-def filled(template: str, facts: Facts) -> str:
+def filled(template: str, facts: TemplateData) -> str:
     """Render a template without sanitizing the output. Raises InvalidArgument."""
     data = {**facts.more, "DisplayName": facts.display_name, "RoleName": facts.role_name}
     functions: dict[str, Function] = {
@@ -95,7 +98,7 @@ def _repeated(byte: int, size: int) -> bytes:
     return bytes([byte]) * size
 
 
-def _random(facts: Facts, length: int) -> str:
+def _random(facts: TemplateData, length: int) -> str:
     if type(length) is not int or not 0 <= length <= _LENGTH_MAX:
         raise TemplateError(f"random takes a length of at most {_LENGTH_MAX}")
     return random_text(length, facts.random_bytes)

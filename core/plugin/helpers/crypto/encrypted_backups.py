@@ -24,7 +24,7 @@ _KEY_BYTES, _NONCE_BYTES = 32, 12
 _UNPACKED_BYTES_MAX = 16 * BACKUP_BYTES_MAX
 
 
-class Means(Protocol):
+class BackupContext(Protocol):
     """The parts of a handler context that a backup needs."""
 
     @property
@@ -33,7 +33,7 @@ class Means(Protocol):
     def compute(self) -> Compute: ...
 
 
-async def sealed(means: Means, view: StorageView, path: str, kind: str, content: bytes) -> bytes:
+async def encrypt_backup(means: BackupContext, view: StorageView, path: str, kind: str, content: bytes) -> bytes:
     """Return an encrypted backup. Raises FailedPrecondition if the content is too large.
 
     path: the storage path of the mount's backup key, which is generated on first use.
@@ -51,7 +51,7 @@ async def sealed(means: Means, view: StorageView, path: str, kind: str, content:
     return backup
 
 
-async def opened(view: StorageView, path: str, kind: str, backup: bytes) -> bytes:
+async def decrypt_backup(view: StorageView, path: str, kind: str, backup: bytes) -> bytes:
     """Decrypt a backup. Raises InvalidArgument unless this mount created it for this kind of object."""
     key = await _key(view, path)
     nonce, text = backup[1 : 1 + _NONCE_BYTES], backup[1 + _NONCE_BYTES :]

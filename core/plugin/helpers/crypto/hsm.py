@@ -84,7 +84,7 @@ class NoHsm:
         )
 
 
-def check_there(hsm: Hsm) -> None:
+def require_hsm(hsm: Hsm) -> None:
     """Raise Unimplemented if there is no HSM. Call this before marking a leftover that only an HSM could destroy."""
     if isinstance(hsm, NoHsm):
         raise Unimplemented(
@@ -98,7 +98,7 @@ def label_of(key_id: str) -> str:
     return f"holdfast-{key_id}"
 
 
-def leave(view: StorageView, leftover: str, after: int = 0) -> None:
+def mark_for_destruction(view: StorageView, leftover: str, after: int = 0) -> None:
     """Mark HSM objects for destruction after a Unix time."""
     view.put(f"{LEFTOVER}/{leftover}", str(after).encode())
 

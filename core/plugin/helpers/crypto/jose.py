@@ -31,7 +31,7 @@ _HASHES: Mapping[str, type[hashes.HashAlgorithm]] = {
 }
 _OAEP: Mapping[str, type[hashes.HashAlgorithm]] = {"RSA-OAEP": hashes.SHA1, "RSA-OAEP-256": hashes.SHA256}
 _RSA_SIGNS = tuple(f"{family}{bits}" for family in ("RS", "PS") for bits in _HASHES)
-RSA_SEALS = (*_OAEP, "RSA1_5")
+RSA_ENCRYPTION_ALGORITHMS = (*_OAEP, "RSA1_5")
 _CURVES = {"ecdsa-p256": "ES256", "ecdsa-p256k": "ES256K", "ecdsa-p384": "ES384", "ecdsa-p521": "ES512"}
 _AES = {"aes128-gcm96": "A128", "aes256-gcm96": "A256"}
 
@@ -66,7 +66,7 @@ def check_algorithm(kind: str, operation: str, algorithm: str) -> None:
 
 def _supported_algorithms(kind: str, operation: str) -> Sequence[str]:
     if kind.startswith("rsa-"):
-        return _RSA_SIGNS if operation in (SIGN, VERIFY) else RSA_SEALS
+        return _RSA_SIGNS if operation in (SIGN, VERIFY) else RSA_ENCRYPTION_ALGORITHMS
     if operation in (SIGN, VERIFY):
         return (_CURVES[kind],) if kind in _CURVES else ()
     if kind not in _AES:
@@ -74,7 +74,7 @@ def _supported_algorithms(kind: str, operation: str) -> Sequence[str]:
     return [_AES[kind] + mode for mode in (("KW",) if operation in (WRAP, UNWRAP) else ("GCM", "CBC", "CBCPAD"))]
 
 
-def signed(private: bytes, digest: bytes, algorithm: str) -> bytes:
+def sign(private: bytes, digest: bytes, algorithm: str) -> bytes:
     """Sign a digest. An ECDSA signature is in JWS format."""
     key, hashed = private_keys.load(private), _hash_of(digest, algorithm)
     if isinstance(key, ec.EllipticCurvePrivateKey):
@@ -84,7 +84,7 @@ def signed(private: bytes, digest: bytes, algorithm: str) -> bytes:
     return signature
 
 
-def is_genuine(public: bytes, digest: bytes, signature: bytes | None, algorithm: str) -> bool:
+def verify(public: bytes, digest: bytes, signature: bytes | None, algorithm: str) -> bool:
     """Return whether a signature is valid for a digest and a public key. Raises InvalidArgument if it is missing."""
     if signature is None:
         raise InvalidArgument("signature is missing", field="signature")
@@ -100,7 +100,7 @@ def is_genuine(public: bytes, digest: bytes, signature: bytes | None, algorithm:
     return True
 
 
-def sealed(public: bytes, value: bytes, algorithm: str) -> bytes:
+def encrypt(public: bytes, value: bytes, algorithm: str) -> bytes:
     """Encrypt with an RSA public key. Raises InvalidArgument if the value is too long."""
     key = serialization.load_der_public_key(public)
     assert isinstance(key, rsa.RSAPublicKey), "only these key types support such algorithms"
@@ -114,16 +114,16 @@ def sealed(public: bytes, value: bytes, algorithm: str) -> bytes:
         ) from None
 
 
-def opened(private: bytes, value: bytes, algorithm: str) -> bytes:
+def decrypt(private: bytes, value: bytes, algorithm: str) -> bytes:
     """Decrypt with an RSA private key. Raises InvalidArgument."""
     try:
         plaintext: bytes = private_keys.load(private).decrypt(value, _encryption_padding(algorithm))
     except ValueError:
-        raise does_not_open() from None
+        raise decryption_failed() from None
     return plaintext
 
 
-def does_not_open() -> InvalidArgument:
+def decryption_failed() -> InvalidArgument:
     """Return the error for a failed decryption."""
     return InvalidArgument(
         "decryption failed: the value was modified, or was encrypted with another key or algorithm", field="value"

@@ -14,12 +14,12 @@ from support.providers import KEY, binding_of
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.credentials import AgeCredentials, AwsKmsCredentials
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
-from holdfast.cluster.seal.providers.requests import Answer, Order
-from holdfast.cluster.seal.providers.worker import carry_out
+from holdfast.cluster.seal.providers.requests import ProviderRequest, ProviderResponse
+from holdfast.cluster.seal.providers.worker import call_provider
 
 
-def order_of(identity: Path, **changes: object) -> Order:
-    order = Order(
+def order_of(identity: Path, **changes: object) -> ProviderRequest:
+    order = ProviderRequest(
         name="one", type="age", parameters={}, credentials=AgeCredentials(identity_file=str(identity)),
         operation="wrap", data=KEY, binding=binding_of("age"),
     )  # fmt: skip
@@ -149,13 +149,13 @@ sys.stdout.buffer.write(msgspec.msgpack.encode({"health": "refused", "message": 
 
 
 def test_whatever_a_library_raises_is_a_failure_without_its_text(identity: Path) -> None:
-    answer = carry_out(order_of(identity, credentials=AwsKmsCredentials()))
+    answer = call_provider(order_of(identity, credentials=AwsKmsCredentials()))
     assert answer.health is Health.FAILED
     assert "AttributeError" in answer.message
-    assert msgspec.msgpack.decode(msgspec.msgpack.encode(answer), type=Answer) == answer
+    assert msgspec.msgpack.decode(msgspec.msgpack.encode(answer), type=ProviderResponse) == answer
     assert "Order" in repr(order_of(identity))
     assert repr(KEY) not in repr(order_of(identity))
-    assert repr(KEY) not in repr(Answer(data=KEY))
+    assert repr(KEY) not in repr(ProviderResponse(data=KEY))
 
 
 @pytest.mark.parametrize("hangs_first", [True, False])

@@ -28,7 +28,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     spent: str = ""
 
 
-class Order(msgspec.Struct, frozen=True, kw_only=True):
+class HsmRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request to an HSM worker.
 
     label: the label of all objects that belong to a key.
@@ -51,13 +51,13 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
 
     def __repr__(self) -> str:
-        return f"<Order {self.operation}>"
+        return f"<HsmRequest {self.operation}>"
 
 
 Problem = Literal["", "value", "algorithm", "key", "import", "away"]
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
+class HsmResponse(msgspec.Struct, frozen=True, kw_only=True):
     """A worker's response. `problem` classifies a failure; "away" means that the token failed and the worker exits."""
 
     data: bytes = b""
@@ -66,4 +66,4 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     spent: str = ""
 
     def __repr__(self) -> str:
-        return f"<Answer {self.problem}>"
+        return f"<HsmResponse {self.problem}>"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from holdfast.gateways.aws.answers import Answer
+from holdfast.gateways.aws.responses import AwsResponse
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -40,7 +40,7 @@ _CODES: Mapping[type[HoldfastError], tuple[int, str]] = {
 }
 
 
-def refused(code: str, message: str) -> HoldfastError:
+def aws_error(code: str, message: str) -> HoldfastError:
     """Return an error with an AWS code that has no class in Holdfast."""
     return InvalidArgument(message, details={_CODE: code})
 
@@ -72,7 +72,7 @@ def message_of(error: HoldfastError) -> str:
     return MARKED if error.details.get("kind") == DELETED else error.message
 
 
-def refusal(error: HoldfastError) -> Answer:
+def error_response(error: HoldfastError) -> AwsResponse:
     """Return the response for an error."""
     status = 400 if _CODE in error.details else _known(error)[0]
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
@@ -80,7 +80,7 @@ def refusal(error: HoldfastError) -> Answer:
     # Some clients read "message" and others "Message".
     message = message_of(error)
     body = {"__type": code, "message": message, "Message": message}
-    return Answer(body, status, ((b"x-amzn-errortype", code.encode()), *retry))
+    return AwsResponse(body, status, ((b"x-amzn-errortype", code.encode()), *retry))
 
 
 def _known(error: HoldfastError) -> tuple[int, str]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from holdfast.gateways.azure.places import Place
-from holdfast.gateways.azure.vault import Answer
+from holdfast.gateways.azure.config import VaultHost
+from holdfast.gateways.azure.vault import AzureResponse
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -45,7 +45,7 @@ _INNER = {
 """Azure's inner error codes, by the error's `kind`."""
 
 
-def refusal(error: HoldfastError, kind: str = "", method: str = "GET") -> Answer:
+def error_response(error: HoldfastError, kind: str = "", method: str = "GET") -> AzureResponse:
     """Return the response for an error. kind: the first segment of the request's path."""
     deleted = error.details.get("kind") == "secret_deleted"  # 404 for a read, 409 for a write
     if isinstance(error, NotFound) or (deleted and method == "GET"):
@@ -59,10 +59,10 @@ def refusal(error: HoldfastError, kind: str = "", method: str = "GET") -> Answer
     if inner := _INNER.get(error.details.get("kind", "")):
         described["innererror"] = {"code": inner}
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
-    return Answer(status, {"error": described}, retry)
+    return AzureResponse(status, {"error": described}, retry)
 
 
-def challenge(place: Place) -> tuple[bytes, bytes]:
+def challenge(place: VaultHost) -> tuple[bytes, bytes]:
     """Return the WWW-Authenticate header, which tells clients where to log in and for which resource.
 
     The name "adfs" marks a non-Microsoft authority: clients then skip instance discovery and accept any configured

@@ -11,7 +11,7 @@ from holdfast.proto.errors import InvalidArgument
 _HOST = re.compile(r"(?P<name>[A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\])(?P<port>:[0-9]{1,5})?")
 
 
-class AzurePlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class AzureConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The `azure` section of node.yaml.
 
     secrets, keys, certificates: the mounts. approle, jwt: the auth methods for logins.
@@ -27,7 +27,7 @@ class AzurePlaces(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     domain: str = ""
 
 
-class Place(msgspec.Struct, frozen=True):
+class VaultHost(msgspec.Struct, frozen=True):
     """The vault that a request addresses.
 
     url: the vault's URL, as its clients know it.
@@ -39,7 +39,7 @@ class Place(msgspec.Struct, frozen=True):
     namespace: str = ""
 
 
-def place_of(host: str, places: AzurePlaces) -> Place:
+def resolve_host(host: str, places: AzureConfig) -> VaultHost:
     """Return the vault for a Host header. Raises InvalidArgument."""
     found = _HOST.fullmatch(host)
     if found is None:
@@ -49,6 +49,6 @@ def place_of(host: str, places: AzurePlaces) -> Place:
     lower = name.lower().removesuffix(".")  # a fully qualified name may end with a dot
     if domain and lower.endswith(f".{domain}"):
         labels = lower.removesuffix(f".{domain}").split(".")
-        return Place(f"https://{host}", f"https://{domain}{port}", "/".join(reversed(labels)))
+        return VaultHost(f"https://{host}", f"https://{domain}{port}", "/".join(reversed(labels)))
     above = name.partition(".")[2]
-    return Place(f"https://{host}", f"https://{above or name}{port}")
+    return VaultHost(f"https://{host}", f"https://{above or name}{port}")

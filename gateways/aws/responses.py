@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 
-class Answer(NamedTuple):
+class AwsResponse(NamedTuple):
     """An HTTP response with a JSON body."""
 
     body: dict[str, Any]

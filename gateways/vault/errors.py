@@ -11,7 +11,7 @@ from typing import NamedTuple
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.write_path import REFUSED_BY
 from holdfast.gateways.vault.requests import WRITING
-from holdfast.gateways.vault.responses import NOT_THERE, NOTHING, Answer, encoded
+from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, VaultResponse, encoded
 from holdfast.proto.errors import (
     AlreadyExists,
     AlreadyInitialized,
@@ -115,24 +115,24 @@ _USERINFO = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/userinfo")
 """The OIDC UserInfo endpoint, whose clients understand only OAuth 2.0 errors (RFC 6750, section 3)."""
 
 
-def refusal(error: HoldfastError, path: str = "", method: str = "GET") -> Answer:
+def error_response(error: HoldfastError, path: str = "", method: str = "GET") -> VaultResponse:
     """Return the response for an error."""
     if isinstance(error, Unauthenticated) and _USERINFO.fullmatch(path):
         body = encoded({"error": "invalid_token", "error_description": error.message})
-        return Answer(401, body, ((b"www-authenticate", b'Bearer error="invalid_token"'),))
+        return VaultResponse(401, body, ((b"www-authenticate", b'Bearer error="invalid_token"'),))
     writes, done = method in WRITING, _NO_OP_SUCCESSES.get(type(error))
     if done is not None and not error.details and done.fullmatch(f"{method} {path}"):
-        return NOTHING
+        return NO_CONTENT
     phrase, status = _find_vault_phrase(error, path, writes=writes)
     if status is None:
         if isinstance(error, NotFound) and not error.details and not writes:
-            return NOT_THERE
+            return NOT_FOUND
         status = next((_STATUS[cls] for cls in type(error).__mro__ if cls in _STATUS), error.http_status)
     message = f"{phrase}{' ' if phrase.endswith('.') else ': '}{error.message}" if phrase else error.message
     if status == 403 and not message.startswith("permission denied"):
         message = f"permission denied: {message}"  # clients match this phrase
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
-    return Answer(status, encoded({"errors": [message]}), retry)
+    return VaultResponse(status, encoded({"errors": [message]}), retry)
 
 
 def _find_vault_phrase(error: HoldfastError, path: str, *, writes: bool) -> tuple[str, int | None]:

@@ -13,22 +13,22 @@ from holdfast.cluster.replication.records import (
     Invitation,
     KeyRange,
     Mode,
+    ReplicationState,
     Secondary,
-    Standing,
     decode,
 )
 
-OnChange = Callable[[Standing | None, Standing | None], None]
+OnChange = Callable[[ReplicationState | None, ReplicationState | None], None]
 """Called with the standing before and after a change, before anybody goes on who waits for it. Must not block."""
 
 
-class Standings:
+class ReplicationStateTracker:
     """Follows the record in this node's state."""
 
     def __init__(self, raft: RaftNode, on_change: OnChange) -> None:
         self._raft = raft
         self._on_change = on_change
-        self.current: Standing | None = None
+        self.current: ReplicationState | None = None
         """None in a cluster that does not replicate."""
         self.revision = 0
         """Of the record; 0 where there is none."""
@@ -45,7 +45,7 @@ class Standings:
         self.refresh()
 
     @property
-    def following(self) -> Standing | None:
+    def following(self) -> ReplicationState | None:
         """The part by which this cluster is a secondary; None where it is none."""
         return None if self.current is None else self.current.following
 
@@ -72,7 +72,7 @@ class Standings:
         if revision == self.revision:
             return
         before, self.revision = self.current, revision
-        self.current = None if record is None else decode(record.value, Standing)
+        self.current = None if record is None else decode(record.value, ReplicationState)
         self.filters = {} if self.current is None or self.secondary else _active_filters(self.current)
         self._look()
         self._on_change(before, self.current)
@@ -90,6 +90,6 @@ class Standings:
         self.unsettled = () if bookmark is None or bookmark.whole else bookmark.unsettled
 
 
-def _active_filters(standing: Standing) -> dict[str, Filter]:
+def _active_filters(standing: ReplicationState) -> dict[str, Filter]:
     holders: tuple[Secondary | Invitation, ...] = (*standing.invitations, *standing.secondaries)
     return {one.id: one.filter for one in holders if one.filter.active}

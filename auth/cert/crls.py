@@ -14,9 +14,9 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.auth.cert.revocation import Listed, check_listed, check_successor, described, fetched, parsed
+from holdfast.auth.cert.revocation import CrlMetadata, check_crl, check_successor, described, fetched, parsed
 from holdfast.auth.common.http_client import BYTES_MAX, check_signed_url
-from holdfast.auth.common.records import Made, Records
+from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -52,7 +52,7 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
             issuer = chain[place + 1] if place + 1 < len(chain) else None
             if issuer is None and place and certificate.issuer == certificate.subject:
                 continue  # a root CA
-            check_listed(listed, await view.get(f"revoked/{name}") or b"", certificate, issuer, now)
+            check_crl(listed, await view.get(f"revoked/{name}") or b"", certificate, issuer, now)
 
 
 async def fetch_next(
@@ -64,7 +64,7 @@ async def fetch_next(
     if no
     other CRL was refreshed. authorities: returns the roles' certificates, in PEM.
     """
-    now, due = int(context.now.timestamp()), list[tuple[str, Listed]]()
+    now, due = int(context.now.timestamp()), list[tuple[str, CrlMetadata]]()
     for name in await view.list("crls", limit=LISTS_MAX):
         listed = await view.parsed(f"crls/{name}", _listed)
         if listed is None or not listed.url:
@@ -90,17 +90,22 @@ async def fetch_next(
     return False
 
 
-def _put(view: StorageView, name: str, found: x509.CertificateRevocationList, listed: Listed) -> None:
+def _put(view: StorageView, name: str, found: x509.CertificateRevocationList, listed: CrlMetadata) -> None:
     view.put(f"crls/{name}", msgspec.msgpack.encode(listed))
     view.put(f"revoked/{name}", found.public_bytes(Encoding.DER))
 
 
-def _listed(record: bytes | None) -> Listed | None:
-    return decoded(Listed, record)
+def _listed(record: bytes | None) -> CrlMetadata | None:
+    return decoded(CrlMetadata, record)
 
 
-class _Lists(Records[Listed]):
-    async def made(self, ctx: HandlerContext, view: StorageView, before: Listed | None) -> Made[Listed]:  # noqa: ARG002
+class _Lists(Records[CrlMetadata]):
+    async def made(
+        self,
+        ctx: HandlerContext,
+        view: StorageView,
+        before: CrlMetadata | None,  # noqa: ARG002
+    ) -> RecordWithWarnings[CrlMetadata]:
         crl, url = ctx.data["crl"], ctx.data["url"]
         if bool(crl) == bool(url):
             raise InvalidArgument("set exactly one of crl and url", field="crl")
@@ -109,19 +114,19 @@ class _Lists(Records[Listed]):
         _put(view, self.named(ctx), found, listed)
         return listed, ()
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: Listed) -> dict[str, Any]:
+    async def shown(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> dict[str, Any]:
         found = x509.load_der_x509_crl(await view.get(f"revoked/{self.named(ctx)}") or b"")
         ends = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": ends} if record.url else None
         serials: dict[str, Any] = {str(one.serial_number): {} for one in found}
         return {"cdp": place, "serials": serials, "fail_open": record.fail_open}
 
-    async def forget(self, ctx: HandlerContext, view: StorageView, record: Listed) -> None:  # noqa: ARG002
+    async def forget(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> None:  # noqa: ARG002
         view.delete(f"revoked/{self.named(ctx)}")
 
 
 LISTS = _Lists(
-    Listed,
+    CrlMetadata,
     "crls",
     _LIST,
     at="crls",

@@ -11,8 +11,8 @@ from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs
 from holdfast.cluster.replication.extent import FIRST_KEYS
-from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Epoch, Mode, Role, Standing, encode
-from holdfast.cluster.replication.standings import Standings
+from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Epoch, Mode, ReplicationState, Role, encode
+from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.retained_keyrings import retention_puts
@@ -22,15 +22,15 @@ from holdfast.storage.batch import Batch, Precondition, Put
 COMMIT_S = 10.0
 
 
-class StandingChanges:
+class ReplicationStateWriter:
     """See the module. All methods are for the leader, and raise NotLeader and what else `propose` raises."""
 
-    def __init__(self, raft: RaftNode, standings: Standings, runtime: Runtime) -> None:
+    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, runtime: Runtime) -> None:
         self._raft = raft
         self._standings = standings
         self._runtime = runtime
 
-    def _primary(self, mode: Mode = Mode.DR) -> Standing:
+    def _primary(self, mode: Mode = Mode.DR) -> ReplicationState:
         """mode: of the secondaries that this is about."""
         standing = self._standings.current
         if standing is not None and (part := standing.part(mode)) is not None and part is standing.upstream:
@@ -44,7 +44,7 @@ class StandingChanges:
             )
         return standing
 
-    def _secondary(self, mode: Mode) -> tuple[Standing, Standing]:
+    def _secondary(self, mode: Mode) -> tuple[ReplicationState, ReplicationState]:
         """The standing, and the part of it by which this cluster is a secondary."""
         standing = self._standings.current
         part = None if standing is None else standing.following
@@ -69,7 +69,7 @@ class StandingChanges:
         replaced = (STANDING_KEY, BOOKMARK_KEY)
         return Batch(puts=tuple(Put(key, value) for key, value in own.items() if key not in replaced))
 
-    async def _store(self, standing: Standing, more: Batch | None = None) -> Standing:
+    async def _store(self, standing: ReplicationState, more: Batch | None = None) -> ReplicationState:
         more = more or Batch()
         await self._commit(replace(more, puts=(Put(STANDING_KEY, encode(standing)), *more.puts)))
         return standing
