@@ -1,1 +1,1 @@
-"""Layer 4: secret engines, one file or package each; they know `holdfast.core.plugin` and the error tree only."""
+"""Layer 4: secrets engines, one package each. They import only `holdfast.core.plugin` and the error classes."""

@@ -1,4 +1,4 @@
-"""Versioned secrets with the meanings of Vault's KV version 2."""
+"""Versioned secrets with the semantics of Vault's KV version 2."""
 
 import importlib
 from typing import TYPE_CHECKING
@@ -10,7 +10,7 @@ __all__ = ["KvEngine"]
 
 
 def __getattr__(name: str) -> object:
-    # Only now: who reads a configuration needs the names of versions, and not the engine.
+    # Import lazily: code that only reads a configuration does not need the engine.
     if name in __all__:
         return getattr(importlib.import_module("holdfast.engines.kv.engine"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,8 +1,8 @@
-"""The day on which a secret's value was last read, for protocols that show it.
+"""The date on which a secret's value was last read, for protocols that report it.
 
-accessed/<id>   that day, counted from the year 1; in a record of its own, so that reading changes no secret
+accessed/<id>   the date as an ordinal; a separate record, so that a read does not modify the secret
 
-The first read of a day is a write for that; the others find the day there.
+Only the first read of each day writes the record.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ _FOLDER = "accessed"
 
 
 async def note(view: StorageView, secret: Secret, now: datetime) -> None:
-    """Keep that a secret was read today."""
+    """Record that the secret was read today."""
     today, path = str(now.date().toordinal()).encode(), f"{_FOLDER}/{secret.id}"
     if secret.id and await view.get(path) != today:
         view.put(path, today)
 
 
 async def last(view: StorageView, secret: Secret) -> str:
-    """The day, as YYYY-MM-DD; empty before the first read."""
+    """Return the last access date as YYYY-MM-DD, or "" if the secret was never read."""
     day = await view.get(f"{_FOLDER}/{secret.id}") if secret.id else None
     return "" if day is None else date.fromordinal(int(day)).isoformat()
 
 
 def forget(view: StorageView, secret: Secret) -> None:
-    """Remove it with the secret."""
+    """Delete the secret's last access date."""
     if secret.id:
         view.delete(f"{_FOLDER}/{secret.id}")

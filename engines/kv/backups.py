@@ -1,4 +1,4 @@
-"""Backups of single secrets, with all their versions, which nobody can read outside their mount."""
+"""Encrypted backups of a single secret with all its versions. Only the mount that created one can decrypt it."""
 
 from __future__ import annotations
 
@@ -27,8 +27,12 @@ RESTORE = {
 
 
 class _Backup(msgspec.Struct, frozen=True, kw_only=True):
-    """secret: its metadata, as it is stored. data: that of the versions that have any, by number. policy: its resource
-    policy; b"" for none."""
+    """The plaintext of a backup.
+
+    secret: the stored metadata record.
+    data: the stored data of each version that has data, by version number.
+    policy: the resource policy, or b"" if there is none.
+    """
 
     path: str
     secret: bytes
@@ -40,42 +44,42 @@ class _Backup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
-    """A secret with all its versions, sealed."""
+    """Return an encrypted backup of the secret and all its versions."""
     secret = await load_to_change(ctx, view)
     if secret is None:
         raise not_found()
     data = {number: await view.get(body_of(secret, number)) for number in secret.stored_versions()}
-    kept = {number: one for number, one in data.items() if one is not None}
+    stored = {number: body for number, body in data.items() if body is not None}
     policy = await view.get(f"policy/{secret.id}") if secret.guarded else None
-    held = _Backup(path=ctx.fields["path"], secret=secret.encode(), data=kept, policy=policy or b"")
-    content = msgspec.msgpack.encode(held)
+    plaintext = _Backup(path=ctx.fields["path"], secret=secret.encode(), data=stored, policy=policy or b"")
+    content = msgspec.msgpack.encode(plaintext)
     backup = await encrypt_backup(ctx, view, _SEALED_UNDER, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make the secret anew, at its path and with the ids of its versions."""
+    """Recreate a secret from a backup, at its original path and with its original version ids."""
     content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
     try:
-        found = msgspec.msgpack.decode(content, type=_Backup)
+        backup = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
         raise InvalidArgument(
             "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
         ) from None
-    await check_may_create(ctx, f"data/{found.path}")
-    there = secret_of(await view.get(f"meta/{found.path}"))
-    if there is not None and there.gone(ctx.now):
-        remove(view, found.path, there)
-    elif there is not None:
+    await check_may_create(ctx, f"data/{backup.path}")
+    existing = secret_of(await view.get(f"meta/{backup.path}"))
+    if existing is not None and existing.gone(ctx.now):
+        remove(view, backup.path, existing)
+    elif existing is not None:
         raise AlreadyExists(
             "a secret already exists at the backup's path: delete and purge it first",
-            details=DELETED if there.deleted else None,
+            details=DELETED if existing.deleted else None,
         )
-    secret = secret_of(found.secret)
+    secret = secret_of(backup.secret)
     assert isinstance(secret, Secret)
-    view.put(f"meta/{found.path}", found.secret)
-    if found.policy:
-        view.put(f"policy/{secret.id}", found.policy)
-    for number, one in found.data.items():
-        view.put(body_of(secret, number), one)
-    return Response(data={"path": found.path, **all_details(secret)})
+    view.put(f"meta/{backup.path}", backup.secret)
+    if backup.policy:
+        view.put(f"policy/{secret.id}", backup.policy)
+    for number, body in backup.data.items():
+        view.put(body_of(secret, number), body)
+    return Response(data={"path": backup.path, **all_details(secret)})

@@ -1,7 +1,6 @@
-"""What a change of a versioned secret comes to, for those who watch it. Never its data.
+"""Change events for watches on versioned secrets. Events never contain secret data.
 
-Derived from the secret as it is after the change, so that changes that were applied together are one, of the last
-state.
+An event is derived from the secret's state after the change, so changes that are applied together produce one event.
 """
 
 from __future__ import annotations
@@ -20,21 +19,25 @@ from holdfast.proto.errors import Corruption
 
 
 class ChangeKind(enum.Enum):
-    """What has happened."""
+    """The kind of a change event."""
 
     WRITTEN = "written"
-    """There is a new version."""
+    """A new version was written."""
     DELETED = "deleted"
-    """The current version is deleted, and can be brought back."""
+    """The current version was soft-deleted."""
     DESTROYED = "destroyed"
-    """A version's data is gone for good; or, without a version, the secret is."""
+    """A version's data was permanently destroyed or, if the event has no version, the whole secret was."""
     METADATA = "metadata"
-    """Anything else: settings, older versions, a version that was brought back."""
+    """Any other change: to settings or older versions, or an undelete."""
 
 
 @dataclass(frozen=True)
 class SecretChange:
-    """path: relative to the mount. version: the one that `kind` is about; 0 when the secret is gone."""
+    """A change event.
+
+    path: relative to the mount.
+    version: the version that `kind` refers to, or 0 if the secret no longer exists.
+    """
 
     path: str = field(repr=False)
     kind: ChangeKind
@@ -45,17 +48,15 @@ class WatchedSecrets:
     """The `Subject` of watches on versioned secrets."""
 
     def record(self, path: str) -> str:
-        """See Subject."""
         return f"meta/{path}" if path else "meta"
 
     async def describe(
         self, view: StorageView, path: str, changed_below: Callable[[str], Sequence[str]] | None, now: datetime
     ) -> SecretChange:
-        """See Subject."""
         record = await view.get(self.record(path))
         if record is None:
             return SecretChange(path, ChangeKind.DESTROYED, 0)
-        if is_plain(record):  # it had no versions when it was written, and has one now
+        if is_plain(record):  # an unversioned secret counts as version 1
             return SecretChange(path, ChangeKind.WRITTEN, 1)
         try:
             secret = Secret.decode(record)
@@ -65,7 +66,7 @@ class WatchedSecrets:
             return SecretChange(path, ChangeKind.DESTROYED, 0)
         if secret.deleted is not None:
             return SecretChange(path, ChangeKind.DELETED, secret.current)
-        if changed_below is None:  # whatever it was, the current version may be new
+        if changed_below is None:  # the changed records are unknown, so the current version may be new
             changed = [secret.current]
         else:
             changed = [int(name) for name in changed_below(f"versions/{secret.id}")]

@@ -1,12 +1,11 @@
-"""What a version holds, in the two ways in which protocols see it: an object with members (Vault), or a text or bytes
-(AWS, Azure).
+"""Conversion of a version's data between its two representations: a JSON object (Vault), and a string or bytes (AWS,
+Azure).
 
-| stored          | as an object                                        | as a text or bytes                           |
-|-----------------|-----------------------------------------------------|----------------------------------------------|
-| an object       | itself                                              | its only member `value` or `value_base64`,   |
-|                 |                                                     | or else its JSON                             |
-| a text          | the object that it is the JSON of, or {value: text} | itself, to the byte                          |
-| bytes           | {value_base64: ...}                                 | themselves                                   |
+| stored    | as an object                                | as a string or bytes                                |
+|-----------|---------------------------------------------|-----------------------------------------------------|
+| an object | unchanged                                   | its only key `value` or `value_base64`, or its JSON |
+| a string  | parsed as a JSON object, or {value: string} | unchanged, byte for byte                            |
+| bytes     | {value_base64: ...}                         | unchanged                                           |
 """
 
 from __future__ import annotations
@@ -35,22 +34,22 @@ class Form(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Content:
-    """stored: the record, which `form` says how to read."""
+    """A version's data: the `stored` bytes, and the `form` that says how to interpret them."""
 
     form: Form
     stored: bytes = field(repr=False)
 
     def as_object(self) -> dict[str, Any]:
-        """Raises ValueError when an object was stored that does not parse."""
+        """Return the data as a JSON object. Raise ValueError if a stored object cannot be parsed."""
         if self.form is Form.BYTES:
             return {VALUE_BASE64: base64.b64encode(self.stored).decode()}
         if self.form is Form.TEXT:
             return _object_in(self.stored)
-        found: dict[str, Any] = loads(self.stored)
-        return found
+        parsed: dict[str, Any] = loads(self.stored)
+        return parsed
 
     def as_text(self) -> str | bytes:
-        """A text, or bytes. Raises ValueError as `as_object`."""
+        """Return the data as a string or bytes. Raise ValueError if a stored object cannot be parsed."""
         if self.form is Form.BYTES:
             return self.stored
         if self.form is Form.OBJECT and self.stored.startswith((b'{"value":"', b'{"value_base64":"')):
@@ -64,7 +63,7 @@ def _object_in(text: bytes) -> dict[str, Any]:
     if text.lstrip().startswith(b"{"):
         try:
             return parse_object(text)
-        except InvalidArgument:  # such as one with a member twice: then it is a text like any other
+        except InvalidArgument:  # for example, a duplicate key: treat it as an ordinary string
             pass
     return {VALUE: text.decode()}
 
@@ -77,16 +76,16 @@ def _bytes_in(value: str) -> str | bytes:
 
 
 async def content_of(ctx: HandlerContext) -> Content:
-    """What a request writes: one of its members `data`, `text` and `binary`. Raises InvalidArgument."""
+    """Return the data to write. Raise InvalidArgument unless exactly one of `data`, `text` and `binary` is set."""
     data = ctx.data
-    given = [name for name in ("data", "text", "binary") if data[name] is not None]
-    if not given:
+    parameters = [name for name in ("data", "text", "binary") if data[name] is not None]
+    if not parameters:
         raise InvalidArgument('the request has no data: send the secret as the object "data"', field="data")
-    if len(given) > 1:
-        raise InvalidArgument(f"the request has {' and '.join(given)}: send only one of them", field=given[1])
-    if given == ["data"]:
+    if len(parameters) > 1:
+        raise InvalidArgument(f"the request has {' and '.join(parameters)}: send only one of them", field=parameters[1])
+    if parameters == ["data"]:
         return Content(Form.OBJECT, await encode_data(data["data"]))
-    if given == ["binary"]:
+    if parameters == ["binary"]:
         return Content(Form.BYTES, data["binary"])
     try:
         return Content(Form.TEXT, data["text"].encode())

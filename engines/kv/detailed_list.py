@@ -1,4 +1,4 @@
-"""Lists of secrets with all that is known of each, for protocols whose lists show more than names."""
+"""Secret lists that include metadata, for protocols whose lists contain more than names."""
 
 from __future__ import annotations
 
@@ -21,15 +21,17 @@ LOOKED_AT_MAX = 1000
 
 
 class DetailedLister(Lister):
-    """As a Lister, and with `details` such a page."""
+    """A list handler that also returns each secret's metadata if the request sets `details`."""
 
     async def __call__(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """See Handler."""
         return await (self._detailed(ctx, view) if ctx.data["details"] else super().__call__(ctx, view))
 
     async def _detailed(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """List the details of each secret, in `secrets`: those that the caller may read or, unless the list is
-        `filtered`, whose metadata the caller may read. `next` is the next page's `after`; "" after the last page."""
+        """Return the metadata of each listed secret in `secrets`.
+
+        A secret is listed if the caller may read its data or, unless the list is `filtered`, its metadata. `next` is
+        the next page's `after`, or "" on the last page.
+        """
         if ctx.sorted_lists or ctx.data["limit"] is None:
             page = await select_page(ctx, partial(self._listed, ctx, view))
             names, cursor = page.keys, page.keys[-1] if page.more else ""
@@ -38,12 +40,12 @@ class DetailedLister(Lister):
         secrets: list[dict[str, Any]] = []
         async for name in paced(names):
             if (secret := await _load(ctx, view, name)) is not None:
-                known = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
-                secrets.append({"name": name, **details_in_list(secret), **known})
+                status = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
+                secrets.append({"name": name, **details_in_list(secret), **status})
         return Response(data={"keys": [secret["name"] for secret in secrets], "secrets": secrets, "next": cursor})
 
     async def _bounded_page(self, ctx: HandlerContext, view: StorageView) -> tuple[list[str], str]:
-        """Return a page in storage order and its cursor. The page may be short or empty, as those of AWS and Azure."""
+        """Return a page in storage order and its cursor. As in AWS and Azure, the page may be short or empty."""
         limit = min(ctx.data["limit"], SHOWN_MAX)
         candidates = await read_page(self.names(ctx, view, ctx.data["after"] or ""), LOOKED_AT_MAX)
         names: list[str] = []

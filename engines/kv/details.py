@@ -1,4 +1,4 @@
-"""All that is known of a secret, for protocols that know more than Vault's: the answers to requests with `details`."""
+"""Responses to requests that set `details`: the full metadata that AWS and Azure have and Vault's API does not."""
 
 from __future__ import annotations
 
@@ -18,23 +18,25 @@ from holdfast.proto.errors import FailedPrecondition, NotFound
 
 
 def chosen(data: dict[str, Any], secret: Secret) -> int:
-    """The version that a request means: by `version`, `version_id` or `stage`, else the current one. Raises NotFound
-    where there is none, and FailedPrecondition where these name different ones."""
-    named: list[int | None] = [data["version"]] if data["version"] else []
+    """Return the number of the version selected by `version`, `version_id` or `stage`, by default the current version.
+
+    Raise NotFound if it does not exist, and FailedPrecondition if the parameters select different versions.
+    """
+    selected: list[int | None] = [data["version"]] if data["version"] else []
     if data["version_id"]:
-        named.append(secret.number_of(data["version_id"]))
+        selected.append(secret.number_of(data["version_id"]))
     if data["stage"]:
-        named.append(secret.labels().get(data["stage"]))
-    number = named[0] if named else secret.current
-    if number is None or None in named or number not in secret.versions:
+        selected.append(secret.labels().get(data["stage"]))
+    number = selected[0] if selected else secret.current
+    if number is None or None in selected or number not in secret.versions:
         raise NotFound("the secret has no such version: it was never written, or was removed because of max_versions")
-    if set(named) > {number}:
+    if set(selected) > {number}:
         raise FailedPrecondition("version, version_id and stage select different versions: send only one of them")
     return number
 
 
 def secret_details(secret: Secret) -> dict[str, Any]:
-    """What a secret is, without its versions."""
+    """Return the secret's metadata, without its versions."""
     return {
         "id": secret.id,
         "created_time": rfc3339(secret.created),
@@ -54,7 +56,7 @@ def secret_details(secret: Secret) -> dict[str, Any]:
 
 
 def version_details(secret: Secret, number: int) -> dict[str, Any]:
-    """What a version is, without its data."""
+    """Return the metadata of one version."""
     version = secret.versions[number]
     version_id, attributes = id_of(secret.id, number, version), version.attributes
     return {
@@ -75,25 +77,29 @@ def version_details(secret: Secret, number: int) -> dict[str, Any]:
 
 
 def _stages(secret: Secret) -> dict[str, str]:
-    """Every label with the id of its version. One that a rotation is going to write is pending already."""
-    found = {label: id_of(secret.id, number, secret.versions[number]) for label, number in secret.labels().items()}
-    return {**found, PENDING: secret.promised} if secret.promised else found
+    """Map each stage label to its version id. The version that a rotation is about to write is already pending."""
+    version_ids = {
+        label: id_of(secret.id, number, secret.versions[number]) for label, number in secret.labels().items()
+    }
+    return {**version_ids, PENDING: secret.promised} if secret.promised else version_ids
 
 
 def details_in_list(secret: Secret) -> dict[str, Any]:
-    """A secret with its current version, None where there is none."""
+    """Return the metadata of the secret and of its current version (None if it has no version)."""
     return {**secret_details(secret), "current": version_details(secret, secret.current) if secret.current else None}
 
 
 def all_details(secret: Secret) -> dict[str, Any]:
-    """A secret with all its versions, the oldest first."""
+    """Return the metadata of the secret and of all its versions, oldest first."""
     versions = [version_details(secret, number) for number in sorted(secret.versions)]
     return {**secret_details(secret), "versions": versions}
 
 
 async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
-    """A version's data as `text` or `binary` (base64), with all that is known of it and of the secret. Raises NotFound
-    for one that is deleted or destroyed."""
+    """Return a version's data as `text` or `binary` (base64), with the metadata of the version and the secret.
+
+    Raise NotFound if the version is deleted or destroyed.
+    """
     secret = await load(ctx, view)
     if secret is None:
         raise not_found()
@@ -105,8 +111,8 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["accessed"]:
         await accesses.note(view, secret, ctx.now)
     content = await read_content(ctx, view, secret, number)
-    held = await json_worker.parse(content.stored, content.as_text)
-    data = {"text": held} if isinstance(held, str) else {"binary": base64.b64encode(held).decode()}
+    value = await json_worker.parse(content.stored, content.as_text)
+    data = {"text": value} if isinstance(value, str) else {"binary": base64.b64encode(value).decode()}
     return Response(data={**data, "metadata": version_details(secret, number), "secret": secret_details(secret)})
 
 

@@ -1,5 +1,6 @@
-"""The KV engine: its paths, and for each operation what is read, decided and written. `records.py` says where things
-stand. No clock and no randomness but the context's: a handler may run again after a conflict.
+"""The KV engine: its paths and version handlers. `records.py` describes the storage layout.
+
+Handlers take time and randomness only from the context, because they may be retried after a conflict.
 """
 
 from __future__ import annotations
@@ -83,16 +84,19 @@ from holdfast.engines.kv.writing import patch_data, write_attributes, write_data
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 PLAIN, VERSIONED = "1", "2"
-"""The option `version`. A mount that does not say has versions."""
+"""The values of the mount option `version`. The default is versioned."""
 
 VERSIONED_SECRETS = "versioned secrets"
-"""What the paths serve that a secret has (`PathSpec.serves`)."""
+"""The value of `PathSpec.serves` for this engine's paths."""
 
 _NOTHING = Response()
 
 
 class KvEngine:
-    """Versioned secrets. Stateless: everything is in the view. databases: has users of databases take new passwords."""
+    """The engine for versioned secrets. All state is in the storage view.
+
+    databases: changes database passwords during rotation.
+    """
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
     period_s = PERIOD_S
@@ -102,19 +106,17 @@ class KvEngine:
 
     @property
     def type(self) -> str:
-        """See Engine."""
         return "kv"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return _SERVING
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Rotate secrets that are due, and remove deleted ones that can be recovered no more."""
+        """Rotate secrets that are due, and purge deleted secrets whose recovery window has expired."""
         return await rotate_due(context, view, self._databases) or await purge_due(context, view)
 
     def check_options(self, options: Mapping[str, str]) -> None:
-        """Raise InvalidArgument for options of a mount that this engine does not take."""
+        """Raise InvalidArgument for unsupported mount options."""
         if not options.keys() <= {"version"}:
             raise InvalidArgument("the kv engine accepts only the option version", field="options")
         if options.get("version", VERSIONED) not in (PLAIN, VERSIONED):
@@ -123,13 +125,12 @@ class KvEngine:
             )
 
     def check_change(self, before: Mapping[str, str], after: Mapping[str, str]) -> None:
-        """Raise InvalidArgument for a change of options that this engine cannot make: versions can be turned on, and
-        not off, for what would become of them?"""
+        """Raise InvalidArgument if the new options disable versioning, which would lose versions."""
         if (_version_of(before), _version_of(after)) == (VERSIONED, PLAIN):
             raise InvalidArgument("versioning cannot be disabled: enable another mount with version=1", field="options")
 
     def variant(self, options: Mapping[str, str]) -> Engine:
-        """The engine that serves a mount with these options."""
+        """Return the engine that serves a mount with these options."""
         return _PLAIN_ENGINE if _version_of(options) == PLAIN else self
 
 
@@ -141,11 +142,11 @@ def _version_of(options: Mapping[str, str]) -> str:
 
 
 async def read_data(ctx: HandlerContext, view: StorageView) -> Response:
-    """A version's data and metadata; data is None when the version is deleted or destroyed."""
+    """Return a version's data and metadata. The data is None if the version is deleted or destroyed."""
     if ctx.data["details"]:
         return await _READ_WITH_DETAILS(ctx, view)
-    known = await view.parsed(record_of(ctx), _Known)
-    secret, number = _version_of_secret(known.secret, ctx)
+    cached = await view.parsed(record_of(ctx), _Known)
+    secret, number = _version_of_secret(cached.secret, ctx)
     if secret.guarded:
         await check_policy(ctx, view, secret)
     if ctx.data["version_id"] or ctx.data["stage"]:
@@ -157,13 +158,13 @@ async def read_data(ctx: HandlerContext, view: StorageView) -> Response:
         data, stored = await read_as_stored(ctx, view, secret, number)
     elif readable:
         data = await read_version(ctx, view, secret, number)
-    derived = known.derived.setdefault((number, readable), {})
+    derived = cached.derived.setdefault((number, readable), {})
     metadata = derived.get("metadata") or derived.setdefault("metadata", version_metadata(secret, number))
     return Response(data={"data": data, "metadata": dict(metadata)}, derived=derived, stored=stored)
 
 
 class _Known:
-    """A secret's metadata, and what was made of the answers about it, by version and whether that is readable."""
+    """A cache entry: a secret's parsed metadata, and values derived from its responses by (version, readable)."""
 
     __slots__ = ("derived", "secret")
 
@@ -190,7 +191,7 @@ async def delete_versions(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
-    """Bring soft-deleted versions back."""
+    """Restore soft-deleted versions."""
     numbers = ctx.data["versions"]
     secret = await load_to_change(ctx, view)
     if secret is not None:
@@ -199,7 +200,7 @@ async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def destroy_versions(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove the data of versions for good."""
+    """Permanently remove the data of versions."""
     numbers = ctx.data["versions"]
     secret = await load_to_change(ctx, view)
     if secret is not None:
@@ -211,7 +212,7 @@ async def destroy_versions(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_subkeys(ctx: HandlerContext, view: StorageView) -> Response:
-    """The names inside a version's data, without the values."""
+    """Return the keys in a version's data, without their values."""
     secret, number = await _version_asked_for(ctx, view)
     names = None
     if secret.readable(number, ctx.now):
@@ -221,7 +222,7 @@ async def read_subkeys(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def secret_exists(ctx: HandlerContext, view: StorageView) -> bool:
-    """Whether there is a secret, be all its versions deleted."""
+    """Return whether the secret exists, even if all its versions are deleted."""
     return await view.get(record_of(ctx)) is not None
 
 

@@ -1,6 +1,4 @@
-"""The members of KV requests as their operations declare them. Refusals name the member, never its value or a name
-inside it.
-"""
+"""The parameters of KV requests. Errors name the parameter, but never its value or a key inside it."""
 
 from __future__ import annotations
 
@@ -24,30 +22,30 @@ REPLICAS_MAX = 32
 
 @dataclass(frozen=True, kw_only=True)
 class CustomMetadata(Metadata):
-    """Up to 64 printable strings by name, none of them empty."""
+    """Up to 64 key-value pairs of non-empty, printable strings."""
 
     bytes_max: int = 64 * (128 + 512)
     key_bytes_max: int = 128
     value_bytes_max: int = 512
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a dict of str."""
-        given = super().read(value, name)
-        if not all(key.isprintable() and text and text.isprintable() for key, text in given.items()):
+        """Validate the value and return a dict of strings."""
+        pairs = super().read(value, name)
+        if not all(key.isprintable() and text and text.isprintable() for key, text in pairs.items()):
             raise InvalidArgument(f"{name} must not contain empty values or unprintable characters", field=name)
-        return given
+        return pairs
 
 
 @dataclass(frozen=True, kw_only=True)
 class Moment(Text):
-    """A time as RFC 3339 has it; None when it is not sent."""
+    """An RFC 3339 timestamp. Defaults to None."""
 
     default: Any = None
     bytes_max: int = 64
     kind: ClassVar[str] = "time"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a datetime in UTC."""
+        """Parse the value and return a datetime in UTC."""
         text = super().read(value, name)
         if not text:
             return None
@@ -62,7 +60,7 @@ class Moment(Text):
 
 @dataclass(frozen=True, kw_only=True)
 class Tags(Metadata):
-    """Strings by name as AWS and Azure have them: values may be empty, and neither need be printable."""
+    """AWS and Azure tags: values may be empty, and keys and values may contain unprintable characters."""
 
     bytes_max: int = 50 * (512 + 1024)
     key_bytes_max: int = 512
@@ -207,7 +205,7 @@ SUBKEYS: Mapping[str, Field] = {
 
 
 def secret_data(data: Mapping[str, Any]) -> dict[str, Any]:
-    """The object of a patch. It may be empty, and must be there."""
+    """Return the `data` object of a patch request. It is required, but may be empty."""
     value = data["data"]
     if value is None:
         raise InvalidArgument('the request has no data: send the secret as the object "data"', field="data")
@@ -216,7 +214,7 @@ def secret_data(data: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def check_exists(wanted: bool | None, secret: Secret | None) -> None:  # noqa: FBT001  (as it was sent)
-    """Raise AlreadyExists or NotFound where a secret is there and was not to be, or the other way round."""
+    """Raise AlreadyExists or NotFound if the secret's existence does not match `wanted`. None skips the check."""
     if wanted is False and secret is not None:
         raise AlreadyExists("a secret already exists at this path: update it, or use another path")
     if wanted and secret is None:
@@ -224,10 +222,12 @@ def check_exists(wanted: bool | None, secret: Secret | None) -> None:  # noqa: F
 
 
 def check_options(data: Mapping[str, Any], secret: Secret | None, *, required: bool) -> None:
-    """Compare `options.cas` with the current version, 0 for a secret that has none, and `options.exists` with what is
-    there. required: whether the mount requires `cas`.
+    """Check `options.cas` against the current version (0 if there is none), and check `options.exists`.
 
-    Raises Conflict, AlreadyExists or NotFound when they differ, InvalidArgument when `cas` is missing and required."""
+    Raise Conflict, AlreadyExists or NotFound on a mismatch, and InvalidArgument if `cas` is required but missing.
+
+    required: whether the mount requires `cas`.
+    """
     options = data["options"] or {}
     check_exists(options.get("exists"), secret)
     cas = options.get("cas")
@@ -255,8 +255,10 @@ MOUNT_SETTINGS: Mapping[str, Field] = {
 
 
 def patched(data: Mapping[str, Any], secret: Secret) -> dict[str, str] | None:
-    """A secret's custom metadata after a merge patch (RFC 7396); None when there is nothing to merge. Raises
-    InvalidArgument for what it may not hold."""
+    """Return the secret's custom metadata after a merge patch (RFC 7396), or None if the request has no patch.
+
+    Raise InvalidArgument for invalid keys or values, or too many keys.
+    """
     name, form = ("tags", TAGS) if data["custom_metadata"] is None else ("custom_metadata", CUSTOM_METADATA)
     if data[name] is None:
         return None
@@ -268,6 +270,6 @@ def patched(data: Mapping[str, Any], secret: Secret) -> dict[str, str] | None:
 
 
 def settings(data: Mapping[str, Any], declared: Mapping[str, Field] = SETTINGS) -> dict[str, Any]:
-    """The settings that a write changes, by the names of `Secret` and `MountSettings`."""
+    """Return the settings that a request changes, keyed by the field names of `Secret` and `MountSettings`."""
     names = {"delete_version_after": "delete_version_after_s", "recovery_window": "recovery_window_s"}
     return {names.get(name, name): data[name] for name in declared if data[name] is not None}

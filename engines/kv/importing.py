@@ -1,6 +1,6 @@
-"""Taking over a secret from another store: its versions keep their numbers and times, and its settings come with them.
+"""Import of secrets from another store, preserving version numbers, timestamps and settings.
 
-Versions are only ever appended, so that no history that is here is rewritten; and the whole request is one change.
+Versions are only appended, so existing history is never rewritten. Each request is atomic.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument
 VERSION_NUMBER_MAX = 2**31 - 1
 
 SECRETS_MAX = 500
-"""How many secrets one request may bring."""
+"""The maximum number of secrets in one request."""
 
 _IN_A_TURN = 20
-"""How many are taken over before others have their turn: a few milliseconds."""
+"""How many secrets to import before yielding to the event loop: a few milliseconds of work."""
 
 IMPORT: Mapping[str, Field] = {
     "versions": Objects(
@@ -63,36 +63,38 @@ IMPORT_ALL: Mapping[str, Field] = {
 
 
 async def import_secrets(ctx: HandlerContext, view: StorageView) -> Response:
-    """As `import_versions`, for many secrets. An error says in its details the place of the secret that it is about,
-    counted from 1."""
-    for place, given in enumerate(ctx.data["secrets"], 1):
+    """Run `import_versions` for several secrets. An error's details give the 1-based index of the failed secret."""
+    for index, entry in enumerate(ctx.data["secrets"], 1):
         try:
-            await import_versions(msgspec.structs.replace(ctx, fields={"path": given["path"]}, data=given), view)
+            await import_versions(msgspec.structs.replace(ctx, fields={"path": entry["path"]}, data=entry), view)
         except HoldfastError as error:
-            error.details = {**error.details, "secret": str(place)}
+            error.details = {**error.details, "secret": str(index)}
             raise
-        if not place % _IN_A_TURN:
+        if not index % _IN_A_TURN:
             await asyncio.sleep(0)
     return Response(data={"imported": len(ctx.data["secrets"])})
 
 
 async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
-    """Append versions as they were elsewhere, and change the settings that are given first, so that as many are kept as
-    were kept there. Raises Conflict when the first is not the next one."""
+    """Append versions with their original numbers and timestamps.
+
+    Settings are applied first, so that the source's `max_versions` governs retention. Raise Conflict if a version
+    number does not directly follow the newest version.
+    """
     before, mount = await load_to_change(ctx, view), await read_settings(view)
     secret = before or new_secret(ctx, ctx.data["created_time"] or ctx.data["versions"][0]["created_time"])
     secret = secret.with_settings(**settings(ctx.data, SETTINGS))
-    for given in ctx.data["versions"]:
-        number, data = given["version"], given["data"]
+    for entry in ctx.data["versions"]:
+        number, data = entry["version"], entry["data"]
         if secret.newest and number != secret.newest + 1:
             raise Conflict(
                 "an imported version does not directly follow the current version: read the secret again and retry"
             )
-        if given["destroyed"] == (data is not None):
+        if entry["destroyed"] == (data is not None):
             raise InvalidArgument(
                 "each version must either have data or be destroyed, but not both", field="versions.data"
             )
-        version = Version(given["created_time"] or ctx.now, given["deletion_time"], given["destroyed"], key=secret.key)
+        version = Version(entry["created_time"] or ctx.now, entry["deletion_time"], entry["destroyed"], key=secret.key)
         secret, dropped = secret.with_version(number, version, mount)
         if data is not None:
             view.put(body_of(secret, number), await sealed(ctx, secret.key, encode(data, field="versions.data")))

@@ -1,4 +1,4 @@
-"""Lists of secrets: one level or recursive, unfiltered or only what the caller may see."""
+"""Secret lists: one level or recursive, and optionally filtered by the caller's permissions."""
 
 from __future__ import annotations
 
@@ -12,18 +12,20 @@ from holdfast.proto.errors import NotFound
 
 
 class Lister:
-    """Lists the names directly below the path, or with `recursive` the paths of all secrets at any depth. With
-    `filtered`, only those that the caller may read or list. With `filtered` or `more`, the response's `more` says
-    whether another page follows.
+    """A handler that lists the names directly below a path or, with `recursive`, all secret paths at any depth.
 
-    sees, lists: the prefix of a secret's path for reading and for listing ("data/", "metadata/")."""
+    With `filtered`, it omits names that the caller can neither read nor list. With `filtered` or `more`, the response's
+    `more` says whether another page follows.
+
+    sees, lists: the path prefixes for read and list permission checks ("data/", "metadata/").
+    """
 
     def __init__(self, sees: str, lists: str) -> None:
         self._sees = sees
         self._lists = lists
 
     async def __call__(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """See Handler. Raises NotFound if an unfiltered list is empty."""
+        """Return one page of names. Raise NotFound if an unfiltered list is empty."""
         filtered = ctx.data["filtered"]
         page = await select_page(ctx, partial(self._visible if filtered else self.names, ctx, view))
         if not (page.keys or ctx.data["after"] or filtered):
@@ -31,7 +33,7 @@ class Lister:
         return Response(data={"keys": page.keys} | ({"more": page.more} if filtered or ctx.data["more"] else {}))
 
     def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
-        """Yield the names that follow `after` in storage order, visible or not."""
+        """Yield the names that follow `after` in storage order, without checking permissions."""
         folder = f"meta/{ctx.fields['path']}".removesuffix("/")
         return (scan_tree if ctx.data["recursive"] else scan)(view, folder, after)
 
@@ -41,7 +43,7 @@ class Lister:
                 yield name
 
     async def may_see(self, ctx: HandlerContext, name: str) -> bool:
-        """Whether the caller may read a secret, or list below a name."""
+        """Return whether the caller may read the secret or, for a folder, list it."""
         path = "/".join(part for part in (ctx.fields["path"].removesuffix("/"), name) if part)
         if name.endswith("/"):
             return await ctx.allows(Operation.LIST, self._lists + path)

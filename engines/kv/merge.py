@@ -1,6 +1,6 @@
-"""Two walks over JSON: merging a patch into a document, and reducing a document to the names in it. Pure.
+"""Pure functions on JSON documents: merge patch and subkeys.
 
-Depth is bounded by the JSON that was accepted, so recursion is safe.
+The parser limits nesting depth, so recursion is safe.
 """
 
 from __future__ import annotations
@@ -9,8 +9,10 @@ from typing import Any
 
 
 def merge_patch(target: Any, patch: Any) -> Any:
-    """The result of a JSON merge patch (RFC 7396, section 2): null removes a member, an object is merged, anything else
-    replaces. Neither argument is changed."""
+    """Apply a JSON merge patch (RFC 7396, section 2) without modifying either argument.
+
+    null removes a key, an object is merged, and any other value replaces the target.
+    """
     if not isinstance(patch, dict):
         return patch
     merged = dict(target) if isinstance(target, dict) else {}
@@ -23,8 +25,10 @@ def merge_patch(target: Any, patch: Any) -> Any:
 
 
 def subkeys(document: dict[str, Any], depth: int) -> dict[str, Any]:
-    """The names in a document: every value that is not an object, every empty object, and every object below `depth`
-    levels (0: no limit) is replaced by None."""
+    """Return a document's key structure, with None for non-objects, empty objects and objects below `depth` levels.
+
+    A depth of 0 means no limit.
+    """
     return {
         name: subkeys(value, depth - 1 if depth else 0) if isinstance(value, dict) and value and depth != 1 else None
         for name, value in document.items()

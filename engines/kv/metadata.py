@@ -1,4 +1,4 @@
-"""What is said of a secret as a whole, and of its mount: settings, tags, a description."""
+"""Handlers for a secret's metadata (settings, tags, description) and for the mount's configuration."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ _NOTHING = Response()
 
 
 async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
-    """A secret's settings and the metadata of its versions."""
+    """Return a secret's settings and the metadata of its versions."""
     secret = await load(ctx, view)
     if secret is None:
         raise not_found()
     if not ctx.data["details"]:
         return Response(data=secret_metadata(secret))
-    known = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
-    return Response(data={**all_details(secret), **known})
+    status = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
+    return Response(data={**all_details(secret), **status})
 
 
 async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change a secret's settings; makes a secret without versions when there is none."""
+    """Update a secret's settings. If the secret does not exist, create it without versions."""
     changes = settings(ctx.data)
     if ctx.data["tags"] is not None:
         changes["custom_metadata"] = ctx.data["tags"]
@@ -44,7 +44,7 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change some of a secret's settings, and some of its custom metadata."""
+    """Update the given settings and merge the given custom metadata."""
     secret = await load_to_change(ctx, view)
     if secret is None:
         raise not_found()
@@ -58,12 +58,12 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    """The mount's settings."""
+    """Return the mount's configuration."""
     return Response(data=mount_settings(await read_settings(view)))
 
 
 async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change the mount's settings."""
+    """Update the mount's configuration."""
     before = await read_settings(view)
     after = msgspec.structs.replace(before, **settings(ctx.data, MOUNT_SETTINGS))
     if before.purge_protection and (not after.purge_protection or after.recovery_window_s < before.recovery_window_s):

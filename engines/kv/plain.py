@@ -1,9 +1,9 @@
-"""Unversioned secrets with the meanings of Vault's KV version 1: a path holds one object, and a write replaces it.
+"""Unversioned secrets, as in Vault's KV version 1: a path holds one object, and a write replaces it.
 
-meta/<path>   the object with the time of its last write (`Plain`), where version 2 keeps a secret's metadata
+meta/<path>   the object and the time of its last write (`Plain`); version 2 stores metadata under the same key
 
-So turning versions on (`holdfast kv enable-versioning`) moves nothing: version 2 takes a `Plain` for a secret with one
-version, and the next write makes it one.
+Enabling versioning (`holdfast kv enable-versioning`) therefore moves no data: version 2 reads a `Plain` as a secret
+with one version, and converts it on the next write.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _FORMAT = "plain-1"
 
 
 class Plain(msgspec.Struct, frozen=True, array_like=True):
-    """What is stored of an unversioned secret: an array, where a versioned one's metadata is a map. data: JSON."""
+    """A stored unversioned secret; `data` is JSON. Encoded as an array, whereas versioned metadata is a map."""
 
     format: str
     written: datetime
@@ -35,17 +35,17 @@ class Plain(msgspec.Struct, frozen=True, array_like=True):
         return "<Plain>"
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Serialize for storage."""
         return msgspec.msgpack.encode(self)
 
 
 def is_plain(record: bytes) -> bool:
-    """Whether a record is an unversioned secret (an array of three, in MessagePack)."""
+    """Return whether a record is an unversioned secret (a MessagePack array of three elements)."""
     return record[:1] == b"\x93"
 
 
 def decode_plain(record: bytes) -> Plain:
-    """Raises Corruption."""
+    """Parse an unversioned secret. Raise Corruption if it is malformed or has an unsupported format."""
     try:
         plain = msgspec.msgpack.decode(record, type=Plain)
     except (msgspec.MsgspecError, ValueError):
@@ -56,17 +56,15 @@ def decode_plain(record: bytes) -> Plain:
 
 
 class PlainEngine:
-    """Unversioned secrets. Stateless: everything is in the view."""
+    """The engine for unversioned secrets. All state is in the storage view."""
 
     help = "Unversioned secrets, compatible with Vault's KV version 1. A write replaces the secret."
 
     @property
     def type(self) -> str:
-        """See Engine."""
         return "kv"
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return _PATHS
 
 
@@ -94,11 +92,10 @@ def _refresh_fields(text: bytes) -> Mapping[str, Any]:
 
 
 def _refresh_s(data: Mapping[str, Any]) -> int:
-    """How soon clients should read the secret again: what its member `ttl`, or `lease`, says, as in Vault; 0 for
-    nothing."""
+    """Return the refresh interval for clients from the secret's `ttl` or `lease` key, as Vault does, or 0."""
     try:
         return int(_REFRESH.read(data.get("ttl", data.get("lease", 0)), "ttl"))
-    except InvalidArgument:  # it means something else to whoever wrote it
+    except InvalidArgument:  # the key is ordinary data, not a duration
         return 0
 
 

@@ -1,4 +1,4 @@
-"""Random passwords as AWS Secrets Manager makes them: for clients, and for rotation."""
+"""Random password generation with the rules of AWS Secrets Manager, for clients and for rotation."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ RULES: Mapping[str, Field] = {
 
 
 async def random_password(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    """Make one. Nothing is stored."""
+    """Generate a password without storing it."""
     return Response(data={"password": password_of(ctx.random_bytes, ctx.data)})
 
 
 def password_of(random_bytes: Callable[[int], bytes], rules: Mapping[str, Any]) -> str:
-    """A password by some rules. Raises InvalidArgument where they leave nothing to make one of."""
+    """Generate a password that satisfies `rules`. Raise InvalidArgument if no password can."""
     excluded = set(rules["exclude_characters"])
     kinds = [
         "".join(letter for letter in letters if letter not in excluded)
@@ -58,13 +58,13 @@ def password_of(random_bytes: Callable[[int], bytes], rules: Mapping[str, Any]) 
         )
     below = _Below(random_bytes)
     password = [letters[below(len(letters))] for _ in range(rules["length"] - len(required))]
-    for kind in required:  # each stands anywhere, so that no place is known to hold one
+    for kind in required:  # insert at a random position, so that no position has a predictable class
         password.insert(below(len(password) + 1), kind[below(len(kind))])
     return "".join(password)
 
 
 class _Below:
-    """Random numbers below a bound, each as likely as the others."""
+    """A generator of uniformly distributed integers below a bound."""
 
     def __init__(self, random_bytes: Callable[[int], bytes]) -> None:
         self._random_bytes = random_bytes

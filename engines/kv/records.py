@@ -1,13 +1,13 @@
-"""A secret's records in a mount's storage: reading them, changing them, and taking an unversioned one for what it is.
+"""The storage layout of a KV mount, and functions that load and store secrets.
 
-meta/<path>              the secret's metadata (`secret.Secret`); or all of an unversioned one (`plain.Plain`)
-versions/<id>/<number>   the data of one version, in one of the forms of `contents.py`
-accessed/<id>            the day on which its value was last read (`accesses.py`)
-policy/<id>              its resource policy, where it has one
-purge/<hour>/<id>        there while a secret is deleted and can be recovered: its path; the hour is counted from 1970
-config                   the mount's settings (`secret.MountSettings`), once there are any
+meta/<path>              a secret's metadata (`secret.Secret`), or a whole unversioned secret (`plain.Plain`)
+versions/<id>/<number>   the data of one version, in a `Form`
+accessed/<id>            the date on which the secret's value was last read
+policy/<id>              the secret's resource policy, if it has one
+purge/<hour>/<id>        the path of a deleted, recoverable secret; <hour> is its purge time in hours since 1970
+config                   the mount's configuration (`secret.MountSettings`), once it has been written
 
-All but the last change in one batch, so that metadata never names data that is not there.
+A secret's records change in one batch, so metadata never refers to missing data.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ PURGE = "purge"
 
 DELETED = {"kind": "secret_deleted"}
 DISABLED = {"kind": "version_disabled"}
-"""The details of refusals, by which a gateway knows them."""
+"""Error details by which gateways identify these errors."""
 
 
 def store(ctx: HandlerContext, view: StorageView, before: Secret | None, after: Secret) -> None:
-    """Keep a secret's metadata, if it is other than before."""
+    """Store a secret's metadata if it has changed."""
     if after is not before:
         if after.updated != ctx.now:
             after = msgspec.structs.replace(after, changed=ctx.now)
@@ -54,7 +54,7 @@ def drop(view: StorageView, secret: Secret, numbers: Iterable[int]) -> None:
 
 
 async def load(ctx: HandlerContext, view: StorageView) -> Secret | None:
-    """The secret that the request is about, if there is one. Raises PermissionDenied where its policy denies that."""
+    """Return the request's secret, or None. Raise PermissionDenied if its resource policy denies the request."""
     secret = secret_of(await view.get(record_of(ctx)))
     if secret is None or secret.gone(ctx.now):
         return None
@@ -63,7 +63,7 @@ async def load(ctx: HandlerContext, view: StorageView) -> Secret | None:
 
 
 def secret_of(record: bytes | None) -> Secret | None:
-    """The secret that is stored in a record. Raises Corruption."""
+    """Parse a metadata record. Raise Corruption if it is malformed."""
     if record is None:
         return None
     if is_plain(record):
@@ -76,9 +76,11 @@ def secret_of(record: bytes | None) -> Secret | None:
 
 
 async def load_to_change(ctx: HandlerContext, view: StorageView, *, deleted_ok: bool = False) -> Secret | None:
-    """As `load`; an unversioned secret has become one with a version, and what was to be purged by now is.
+    """Load the request's secret for modification.
 
-    Raises FailedPrecondition for a secret that is deleted and can be recovered, unless deleted_ok."""
+    Like `load`, but also convert an unversioned secret to a versioned one, and purge a secret whose recovery window has
+    expired. Raise FailedPrecondition for a deleted, recoverable secret unless `deleted_ok` is set.
+    """
     record = await view.get(record_of(ctx))
     if record is not None and is_plain(record):
         plain = decode_plain(record)
@@ -86,24 +88,24 @@ async def load_to_change(ctx: HandlerContext, view: StorageView, *, deleted_ok: 
         store(ctx, view, None, secret)
         view.put(body_of(secret, 1), plain.data)
         return secret
-    found = secret_of(record)
-    if found is not None:
-        await check_policy(ctx, view, found)
-    if found is None or found.deleted is None:
-        return found
-    if found.gone(ctx.now):
-        remove(view, ctx.fields["path"], found)
+    existing = secret_of(record)
+    if existing is not None:
+        await check_policy(ctx, view, existing)
+    if existing is None or existing.deleted is None:
+        return existing
+    if existing.gone(ctx.now):
+        remove(view, ctx.fields["path"], existing)
         return None
     if not deleted_ok:
         raise FailedPrecondition(
             "the secret is deleted and can still be recovered: recover it, purge it, or use another path",
             details=DELETED,
         )
-    return found
+    return existing
 
 
 def remove(view: StorageView, path: str, secret: Secret) -> None:
-    """Remove a secret whole."""
+    """Permanently remove a secret and all its records."""
     view.delete(f"meta/{path}")
     accesses.forget(view, secret)
     drop(view, secret, secret.stored_versions())
@@ -116,18 +118,18 @@ def remove(view: StorageView, path: str, secret: Secret) -> None:
 
 
 def purge_record(secret: Secret, purged: datetime) -> str:
-    """Where periodic work finds a deleted secret."""
+    """Return the storage key under which periodic work finds a deleted secret."""
     return f"{PURGE}/{int(purged.timestamp()) // 3600}/{secret.id}"
 
 
 def _first_version(plain: Plain, secret_id: str) -> Secret:
-    """What an unversioned secret is where there are versions. Without an id its data stands where it stood."""
+    """Represent an unversioned secret as a secret with one version. With an empty id, its data stays under meta/."""
     versions = {1: Version(plain.written)}
     return Secret(id=secret_id, created=plain.written, updated=plain.written, newest=1, versions=versions)
 
 
 async def read_settings(view: StorageView) -> MountSettings:
-    """The settings of the mount. Raises Corruption."""
+    """Return the mount's configuration. Raise Corruption if it is malformed."""
     return await view.parsed(CONFIG, _settings_of)
 
 
@@ -145,7 +147,7 @@ async def _parse(content: Content) -> dict[str, Any]:
 
 
 async def read_version(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> dict[str, Any]:
-    """The data of a version that has some, as an object. Raises Corruption, and as `read_content`."""
+    """Return a version's data as an object. Raise the same errors as `read_content`."""
     try:
         content = await read_content(ctx, view, secret, number)
         return await _parse(content)
@@ -154,7 +156,7 @@ async def read_version(ctx: HandlerContext, view: StorageView, secret: Secret, n
 
 
 async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> Content:
-    """What a version that has data holds. Raises Corruption, and FailedPrecondition for one that is disabled."""
+    """Return a version's data. Raise FailedPrecondition if it is disabled, and Corruption if the data is unreadable."""
     version = secret.versions[number]
     if version.attributes.disabled:
         raise FailedPrecondition("this version is disabled: enable it, or read another one", details=DISABLED)
@@ -172,8 +174,11 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
 async def read_as_stored(
     ctx: HandlerContext, view: StorageView, secret: Secret, number: int
 ) -> tuple[StoredJson | Any, StoredMember | None]:
-    """The same for who passes JSON on as it is stored, which is how nearly all is; and where it stands, unless reading
-    it takes more than that."""
+    """Return a version's data for a caller that forwards stored JSON without parsing it.
+
+    Also return the data's storage location, unless reading it needs more than one lookup (such as conversion,
+    decryption or a resource policy check).
+    """
     version = secret.versions[number]
     if secret.id and not (version.form or version.key or version.attributes.disabled):
         path = body_of(secret, number)
@@ -185,20 +190,20 @@ async def read_as_stored(
 
 
 def new_secret(ctx: HandlerContext, created: datetime | None = None) -> Secret:
-    """A secret without versions. created: when it was made, if that is not now."""
+    """Return a new secret without versions. `created` defaults to now."""
     return Secret(id=ctx.random_bytes(SECRET_ID_BYTES).hex(), created=created or ctx.now, updated=ctx.now)
 
 
 def record_of(ctx: HandlerContext) -> str:
-    """Where the metadata of the request's secret stands."""
+    """Return the storage key of the metadata of the request's secret."""
     return f"meta/{ctx.fields['path']}"
 
 
 def body_of(secret: Secret, number: int) -> str:
-    """Where the data of a version stands."""
+    """Return the storage key of a version's data."""
     return f"versions/{secret.id}/{number}"
 
 
 def not_found() -> NotFound:
-    """The refusal of what is about a secret that is not there."""
+    """Return the error for a secret that does not exist."""
     return NotFound("no secret is stored at this path")

@@ -1,7 +1,7 @@
-"""Deleting whole secrets: for good, or with a window of time in which they can be recovered.
+"""Deletion of whole secrets, either permanently or with a recovery window.
 
-While it lasts, the secret keeps its path and everything else, and reads as deleted. When it is over, the secret is gone
-for every request at once; periodic work removes the records.
+During the window, the secret retains its path and data but reads as deleted. When the window expires, all requests
+immediately treat the secret as nonexistent, and periodic work removes its records.
 """
 
 from __future__ import annotations
@@ -31,15 +31,14 @@ PERIOD_S = 10.0
 PURGED_AT_ONCE = 50
 
 RECOVERABLE_S = 90 * 86_400
-"""The recovery window of a deletion that asks for one and says none, where the mount has none."""
+"""The recovery window for a `recoverable` deletion if neither the request nor the mount sets one."""
 
 PROTECTED = {"kind": "purge_protection"}
-"""The details of the refusal of what would remove something before its time."""
+"""Error details for a removal that purge protection forbids."""
 
 
 def tells_recovery(handler: Handler) -> Handler:
-    """A handler whose answers with details also say what would become of a secret that is deleted so that it can be
-    recovered, as `recovery`."""
+    """Wrap a handler so that its detailed responses include `recovery`: the recovery window and purge protection."""
 
     async def answered(ctx: HandlerContext, view: StorageView) -> Response:
         response = await handler(ctx, view)
@@ -54,7 +53,7 @@ def tells_recovery(handler: Handler) -> Handler:
 
 
 async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
-    """Delete a secret with all its versions: for good, unless the request or the mount gives it a recovery window."""
+    """Delete a secret and all its versions, permanently unless the request or the mount sets a recovery window."""
     secret, mount = await load_to_change(ctx, view, deleted_ok=True), await read_settings(view)
     if secret is None:
         return Response()
@@ -80,7 +79,7 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
-    """Bring a deleted secret back as it was; one that is not deleted stays as it is."""
+    """Restore a deleted secret. Do nothing if the secret is not deleted."""
     secret = await load_to_change(ctx, view, deleted_ok=True)
     if secret is None:
         raise not_found()
@@ -93,7 +92,7 @@ async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def purge_secret(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove a secret for good, deleted or not."""
+    """Permanently remove a secret, whether or not it is deleted."""
     secret = await load_to_change(ctx, view, deleted_ok=True)
     if secret is None or (ctx.data["deleted"] and secret.deleted is None):
         raise not_found()
@@ -103,7 +102,7 @@ async def purge_secret(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def check_unprotected(view: StorageView) -> None:
-    """Raise FailedPrecondition where nothing is removed for good before its time."""
+    """Raise FailedPrecondition if the mount has purge protection."""
     if (await read_settings(view)).purge_protection:
         raise FailedPrecondition(
             "the mount has purge protection: nothing can be permanently removed until its recovery window has passed",
@@ -112,17 +111,17 @@ async def check_unprotected(view: StorageView) -> None:
 
 
 async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
-    """Remove what could be recovered until now. See Periodic."""
+    """Purge a batch of secrets whose recovery window has expired. Return whether more may remain."""
     this_hour = int(context.now.timestamp()) // 3600
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(PURGE, limit=10_000))
-    left = PURGED_AT_ONCE
+    remaining = PURGED_AT_ONCE
     for hour in (hour for hour in hours if hour <= this_hour):
-        for name in await view.list(f"{PURGE}/{hour}", limit=left):
+        for name in await view.list(f"{PURGE}/{hour}", limit=remaining):
             path = (await view.get(f"{PURGE}/{hour}/{name}") or b"").decode()
             secret = secret_of(await view.get(f"meta/{path}")) if path else None
             if secret is not None and secret.id == name and secret.gone(context.now):
                 remove(view, path, secret)
-                left -= 1
-        if left <= 0:
+                remaining -= 1
+        if remaining <= 0:
             return True
     return False

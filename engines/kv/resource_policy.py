@@ -1,9 +1,9 @@
-"""Resource policies of AWS: texts that go with a secret and say who may not use it.
+"""AWS resource policies: documents that are attached to a secret and deny access to it.
 
-policy/<secret id>   the text, for secrets that have one
+policy/<secret id>   the policy document, if the secret has one
 
-What the token's own policies allow is allowed; a statement that allows adds nothing to them. One that denies refuses,
-whatever protocol asks, all but tokens with the policy root. What could not be kept to is refused when it is written.
+Only the token's own policies grant access; Allow statements add nothing. Deny statements apply in every protocol, to
+all tokens except those with the root policy. A policy that cannot be enforced is rejected when it is written.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ _ACTIONS: Mapping[tuple[str, Operation], str] = {
     ("resource-policy", Operation.UPDATE): "PutResourcePolicy",
     ("resource-policy", Operation.DELETE): "DeleteResourcePolicy",
 }
-"""What AWS calls the operations on a secret, by the first segment of their path."""
+"""The AWS action name of each operation on a secret, by the first segment of its path."""
 
 
 async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -> None:
-    """Raise PermissionDenied where a secret's policy denies what is asked of it."""
+    """Raise PermissionDenied if the secret's resource policy denies the request."""
     if secret.guarded and (text := await view.get(f"policy/{secret.id}")) is not None:
         statements = statements_of(text.decode())
         if any(denies(statements, action, ctx.caller) for action in _actions(ctx, secret)):
@@ -80,28 +80,32 @@ def _actions(ctx: HandlerContext, secret: Secret) -> set[str]:
 
 
 def statements_of(text: str) -> Sequence[Mapping[str, Any]]:
-    """The statements of a policy. Raises InvalidArgument, naming what cannot be kept to and quoting nothing."""
+    """Parse a policy's statements. Raise InvalidArgument, without quoting the policy, if it cannot be enforced."""
     try:
-        found = json.loads(text)
+        document = json.loads(text)
     except (ValueError, RecursionError):
         raise _malformed("must be valid JSON") from None
-    if not isinstance(found, dict) or found.get("Version", _VERSIONS[1]) not in _VERSIONS:
+    if not isinstance(document, dict) or document.get("Version", _VERSIONS[1]) not in _VERSIONS:
         raise _malformed(f"must be an object with a Version of {' or '.join(_VERSIONS)}")
-    statements = found.get("Statement")
+    statements = document.get("Statement")
     statements = [statements] if isinstance(statements, dict) else statements
-    if not isinstance(statements, list) or not statements or not all(isinstance(one, dict) for one in statements):
+    if (
+        not isinstance(statements, list)
+        or not statements
+        or not all(isinstance(statement, dict) for statement in statements)
+    ):
         raise _malformed("must have at least one Statement")
-    for one in statements:
-        _check(one)
+    for statement in statements:
+        _check(statement)
     return statements
 
 
 def new_statements_of(text: str) -> Sequence[Mapping[str, Any]]:
-    """The same of a policy that is written now. Refuses a denial, too, that would deny nothing."""
+    """Parse the statements of a policy that is being written. Also reject Deny statements that can never match."""
     statements = statements_of(text)
-    for one in statements:
-        if one["Effect"] == "Deny":
-            _check_denial(one)
+    for statement in statements:
+        if statement["Effect"] == "Deny":
+            _check_denial(statement)
     return statements
 
 
@@ -128,7 +132,7 @@ def _check(statement: Mapping[str, Any]) -> None:
 
 
 def _check_denial(statement: Mapping[str, Any]) -> None:
-    """Raise InvalidArgument for principals that nobody here is, or actions that are not told apart."""
+    """Raise InvalidArgument if a Deny statement names an unsupported principal or action."""
     for principal in _principals(statement):
         kind, _, name = principal.rpartition(":")[2].partition("/")
         if not (principal == "*" or kind == "root" or principal.isdecimal() or (kind in ("user", "role") and name)):
@@ -144,9 +148,9 @@ def _malformed(what: str) -> InvalidArgument:
 
 
 def _texts(value: Any) -> list[str]:
-    """One text, or a list of some; empty for anything else."""
-    found = value if isinstance(value, list) else [value]
-    return found if all(isinstance(one, str) for one in found) else []
+    """Normalize a string or a list of strings to a list. Return an empty list for any other value."""
+    items = value if isinstance(value, list) else [value]
+    return items if all(isinstance(item, str) for item in items) else []
 
 
 def _principals(statement: Mapping[str, Any]) -> list[str]:
@@ -155,15 +159,15 @@ def _principals(statement: Mapping[str, Any]) -> list[str]:
 
 
 def is_public(statement: Mapping[str, Any]) -> bool:
-    """Whether it allows everybody."""
+    """Return whether the statement grants public access."""
     return statement["Effect"] == "Allow" and ("NotPrincipal" in statement or "*" in _principals(statement))
 
 
 def denies(statements: Sequence[Mapping[str, Any]], action: str, caller: Caller) -> bool:
-    """Whether one of them denies somebody an action."""
+    """Return whether any statement denies the action to the caller."""
     if "root" in caller.policies:
         return False
-    return any(one["Effect"] == "Deny" and _is_about(one, action, caller) for one in statements)
+    return any(statement["Effect"] == "Deny" and _is_about(statement, action, caller) for statement in statements)
 
 
 def _is_about(statement: Mapping[str, Any], action: str, caller: Caller) -> bool:
@@ -178,7 +182,10 @@ def _is_like(action: str, pattern: str) -> bool:
 
 
 def _is_caller(principal: str, caller: Caller) -> bool:
-    """Whether an ARN names who asks: a user is an entity of that name, a role a policy, and an account everybody."""
+    """Return whether an ARN matches the caller.
+
+    A user matches the entity with that name, a role matches tokens with that policy, and an account matches everyone.
+    """
     kind, _, name = principal.rpartition(":")[2].partition("/")
     if kind == "user":
         return caller.facts is not None and caller.facts.name == name

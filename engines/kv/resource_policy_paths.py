@@ -1,4 +1,4 @@
-"""The paths of resource policies."""
+"""The endpoints for resource policies."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from holdfast.proto.errors import InvalidArgument
 POLICY_BYTES_MAX = 20_480
 
 PUBLIC_POLICY = {"kind": "public_policy"}
-"""The details of the refusal of a policy that allows everybody."""
+"""Error details for a policy that grants public access."""
 
 POLICY: Mapping[str, Field] = {
     "policy": Text("The policy document, in AWS's JSON format.", required=True, bytes_max=POLICY_BYTES_MAX),
@@ -31,7 +31,7 @@ POLICY: Mapping[str, Field] = {
 
 
 async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
-    """Put a policy on a secret, in place of the one there is."""
+    """Attach a resource policy to a secret, replacing any existing policy."""
     secret = await load_to_change(ctx, view)
     if secret is None:
         raise not_found()
@@ -53,7 +53,7 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
-    """A secret's policy; None where it has none."""
+    """Return a secret's resource policy, or None if it has none."""
     secret = await load(ctx, view)
     if secret is None:
         raise not_found()
@@ -62,7 +62,7 @@ async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def delete_policy(ctx: HandlerContext, view: StorageView) -> Response:
-    """Take a secret's policy away."""
+    """Delete a secret's resource policy."""
     secret = await load_to_change(ctx, view)
     if secret is None:
         raise not_found()
@@ -73,17 +73,19 @@ async def delete_policy(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def validate_policy(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    """What is wrong with a policy, by the name of the check."""
-    found = []
+    """Return a policy's validation errors, each with the name of the failed check."""
+    errors = []
     try:
         statements = new_statements_of(ctx.data["policy"])
     except InvalidArgument as error:
         return Response(data={"errors": [{"check": "SYNTAX", "message": error.message}]})
     if any(map(is_public, statements)):
-        found.append({"check": "PUBLIC_ACCESS", "message": "the policy grants public access: name specific principals"})
+        errors.append(
+            {"check": "PUBLIC_ACCESS", "message": "the policy grants public access: name specific principals"}
+        )
     if denies(statements, "PutResourcePolicy", ctx.caller):
-        found.append({"check": "LOCKOUT", "message": "the policy would prevent you from changing it again"})
-    return Response(data={"errors": found})
+        errors.append({"check": "LOCKOUT", "message": "the policy would prevent you from changing it again"})
+    return Response(data={"errors": errors})
 
 
 _PATH = {"path": "The path of the secret, relative to the mount."}

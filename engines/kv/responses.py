@@ -1,4 +1,4 @@
-"""What KV answers: the shapes of Vault's API."""
+"""KV responses in the format of Vault's API."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from holdfast.engines.kv.versions import Version
 
 
 def version_metadata(secret: Secret, number: int) -> dict[str, Any]:
-    """The answer to a write, and the "metadata" of a read."""
+    """Return the response to a write, which is also the "metadata" of a read."""
     return {
         "version": number,
         **_version(secret, secret.versions[number]),
@@ -20,7 +20,7 @@ def version_metadata(secret: Secret, number: int) -> dict[str, Any]:
 
 
 def secret_metadata(secret: Secret) -> dict[str, Any]:
-    """The answer to a read of the metadata."""
+    """Return the response to a metadata read."""
     return {
         "cas_required": secret.cas_required,
         "created_time": rfc3339(secret.created),
@@ -35,16 +35,16 @@ def secret_metadata(secret: Secret) -> dict[str, Any]:
 
 
 def mount_settings(settings: MountSettings) -> dict[str, Any]:
-    """The answer to a read of a mount's settings: Vault's, and the recovery window where there is one."""
-    shown: dict[str, Any] = {
+    """Return the response to a config read: Vault's fields, plus the recovery settings if a window is set."""
+    response: dict[str, Any] = {
         "cas_required": settings.cas_required,
         "delete_version_after": go_duration(settings.delete_version_after_s),
         "max_versions": settings.max_versions,
     }
     if settings.recovery_window_s:
-        shown["recovery_window"] = go_duration(settings.recovery_window_s)
-        shown["purge_protection"] = settings.purge_protection
-    return shown
+        response["recovery_window"] = go_duration(settings.recovery_window_s)
+        response["purge_protection"] = settings.purge_protection
+    return response
 
 
 def _version(secret: Secret, version: Version) -> dict[str, Any]:

@@ -1,7 +1,7 @@
-"""Carrying rotations out: periodic work on the node that leads, a step or two at a time.
+"""Execution of rotations as periodic work on the leader, one or two steps at a time.
 
-What a step comes to is stored before the next one, and each can be done again: after a failure, a crash, or a conflict
-with somebody who writes the secret meanwhile.
+Each step's result is stored before the next step starts. Steps are idempotent, so they can be retried after a failure,
+a crash, or a conflict with a concurrent write to the secret.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
 
 STEP_S = 8.0
-"""How long a step may take, in seconds."""
+"""The timeout of a step, in seconds."""
 
 PAUSE_S, PAUSE_S_MAX = 10, 600
-"""How long a step that failed rests, at first and at most."""
+"""The initial and maximum backoff after a failed step, in seconds."""
 
 _KIND = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,63}")
 
@@ -43,32 +43,32 @@ _threads = Threads("rotators")
 
 
 async def rotate_due(context: PeriodicContext, view: StorageView, databases: Databases | None) -> bool:
-    """Do what has been due for longest. Returns whether there was anything."""
+    """Advance the most overdue rotation. Return whether a rotation was due."""
     now = context.now.timestamp()
-    found = await first_due(view, now)
-    if found is None:
+    due = await first_due(view, now)
+    if due is None:
         return False
-    entry, _, secret_id = found
+    entry, _, secret_id = due
     rotation = await find(view, f"{FOLDER}/{secret_id}", Rotation)
     if rotation is None or due_at(rotation.due, FOLDER, secret_id) != entry:
-        view.delete(entry)  # the secret is gone
+        view.delete(entry)  # the secret no longer exists
         return True
     try:
         after = await _Turn(context, view, databases, secret_id, rotation).taken()
     except (HoldfastError, NothingDone) as error:
         if isinstance(error, Fatal):
             raise
-        refusal = error.error if isinstance(error, NothingDone) else error
+        cause = error.error if isinstance(error, NothingDone) else error
         pause_s = min(PAUSE_S_MAX, PAUSE_S * 2 ** min(rotation.tries, 10))
-        after = msgspec.structs.replace(rotation, tries=rotation.tries + 1, problem=refusal.message, due=now + pause_s)
+        after = msgspec.structs.replace(rotation, tries=rotation.tries + 1, problem=cause.message, due=now + pause_s)
         step = STEPS[min(rotation.step, len(STEPS) - 1)]
-        log.warning("rotation_failed", step=step, problem=refusal.reason, tries=after.tries, again_s=pause_s)
+        log.warning("rotation_failed", step=step, problem=cause.reason, tries=after.tries, again_s=pause_s)
     keep(view, secret_id, rotation, after)
     return True
 
 
 class _Turn:
-    """What is done for one secret, in one transaction."""
+    """The next step of one secret's rotation, run in one transaction."""
 
     def __init__(
         self,
@@ -86,8 +86,11 @@ class _Turn:
         self._now = context.now.timestamp()
 
     async def taken(self) -> Rotation:
-        """What is stored of the rotation then. What a step raises is a failure of it, and its writes count all the
-        same: so nothing is written before the last thing that may fail."""
+        """Run the step and return the rotation's new state.
+
+        If the step raises, its writes are still committed, so it must not write before its last operation that can
+        fail.
+        """
         rotation = self._rotation
         if not rotation.version_id:
             return await self._begin()
@@ -108,7 +111,7 @@ class _Turn:
         return secret
 
     async def _begin(self) -> Rotation:
-        """By the schedule. A value that somebody wrote since counts as a rotation."""
+        """Start a scheduled rotation. A value written since the last rotation counts as a rotation."""
         rotation, secret = self._rotation, await self._secret()
         written = secret.versions[secret.current].created.timestamp() if secret.current else 0
         if rotation.rotation_period and written > rotation.rotated:
@@ -125,7 +128,7 @@ class _Turn:
         return msgspec.structs.replace(self._rotation, step=step, tries=0, problem="", due=at_once(self._now))
 
     def _event(self) -> dict[str, str]:
-        """As AWS Lambda is given it."""
+        """Return the event in the format that an AWS Lambda rotation function receives."""
         rotation = self._rotation
         return {
             "Step": STEPS[rotation.step],
@@ -134,7 +137,7 @@ class _Turn:
         }
 
     async def _confirmed(self) -> Rotation:
-        """After the last step of a rotator elsewhere."""
+        """Verify that an HTTP rotator's last step made the new version current."""
         secret = await self._secret()
         if secret.number_of(self._rotation.version_id) != secret.current:
             failed = msgspec.structs.replace(self._rotation, step=len(STEPS) - 1, due=self._now + PAUSE_S)
@@ -149,7 +152,7 @@ class _Turn:
         return msgspec.structs.replace(after, due=after.next(self._now))
 
     async def _created(self, rotator: Rotator) -> Rotation:
-        """Write the new value, labelled as pending."""
+        """Write the new value with the label AWSPENDING."""
         secret = await self._secret()
         if secret.number_of(self._rotation.version_id) is None:
             _check_plain(secret.key)
@@ -172,14 +175,16 @@ class _Turn:
         return {**value, **users, "password": password}
 
     async def _finished(self, rotator: Rotator) -> Rotation:
-        """Have the system take the new value, try it, and make it the current one: at once, so that hardly anybody
-        reads the value before in between."""
+        """Apply the new value to the target system, test it, and make it current.
+
+        All three happen in one step, to minimize the time in which clients read an outdated value.
+        """
         secret = await self._secret()
         number = secret.number_of(self._rotation.version_id)
         if number is None:
             raise FailedPrecondition("the pending version no longer exists: cancel this rotation and start another")
         if rotator.type in DATABASES:
-            if self._now < self._rotation.rotated + LATE_S:  # a node that stood still may set the password before
+            if self._now < self._rotation.rotated + LATE_S:  # a stalled node may still set the old password
                 return msgspec.structs.replace(self._rotation, due=self._rotation.rotated + LATE_S)
             if self._databases is None:
                 raise FailedPrecondition("this node was installed without database support")
@@ -221,19 +226,19 @@ class _Turn:
 
 
 def _check_plain(key: str) -> None:
-    """Raise FailedPrecondition for what is encrypted under a transit key, which nobody asks for here."""
+    """Raise FailedPrecondition if a transit key is set: periodic work has no caller to authorize its use."""
     if key:
         raise FailedPrecondition("the secret is encrypted with a transit key: use a rotator of type http")
 
 
 def _call(rotator: Rotator, event: dict[str, str], until: Deadline) -> None:
-    """Have a function of AWS Lambda's form do a step. It blocks."""
+    """Send one step to an HTTP rotator, in the format of AWS Lambda. Blocks."""
     parts = urllib.parse.urlsplit(rotator.url)
     headers = {"Authorization": rotator.authorization} if rotator.authorization else {}
     server = Server("the rotator", rotator.url, rotator.ca, headers)
     path = urllib.parse.urlunsplit(("", "", parts.path or "/", parts.query, ""))
-    answer = server.ask("POST", path, event, until=until)
-    if isinstance(answer.data, dict) and ("errorMessage" in answer.data or "errorType" in answer.data):
-        kind = str(answer.data.get("errorType", ""))
-        known = f" ({kind})" if _KIND.fullmatch(kind) else ""
-        raise FailedPrecondition(f"the rotator's step failed{known}: see its log")
+    response = server.ask("POST", path, event, until=until)
+    if isinstance(response.data, dict) and ("errorMessage" in response.data or "errorType" in response.data):
+        kind = str(response.data.get("errorType", ""))
+        suffix = f" ({kind})" if _KIND.fullmatch(kind) else ""
+        raise FailedPrecondition(f"the rotator's step failed{suffix}: see its log")

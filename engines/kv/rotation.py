@@ -1,10 +1,10 @@
-"""Rotation: a secret's value changed by time or when somebody asks, in the four steps of AWS Secrets Manager.
+"""Scheduled and on-demand rotation of a secret, in the four steps of AWS Secrets Manager.
 
-rotation/<secret id>   a `Rotation`, for secrets that were ever set up for it
+rotation/<secret id>   a `Rotation`, if rotation was ever configured for the secret
 due/...                see `core/plugin/helpers/due_index.py`
 
-Requests set it up and begin it; `rotating.py` carries it out. The record is not the secret's own, since a rotator of
-somebody else's changes the secret while a step is under way.
+The handlers here configure and start rotations, and `rotate_due` runs them. The record is separate from the secret's
+metadata, because an external rotator modifies the secret while a step is in progress.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ DAY_S, HOUR_S = 86_400, 3600
 HOURS_MIN = 4
 
 UNFINISHED = {"kind": "rotation_unfinished"}
-"""The details of the refusal of a rotation while another one is."""
+"""Error details for a rotation that is requested while another is in progress."""
 
 _RATE = re.compile(r"rate\((?P<count>[0-9]{1,4}) (?P<unit>hour|day)s?\)")
 _CRON = re.compile(r"cron\((?P<fields>[^()]+)\)")
@@ -62,13 +62,18 @@ ROTATION: Mapping[str, Field] = {
 
 
 class Rotation(msgspec.Struct, frozen=True, kw_only=True):
-    """Times are Unix times, 0 for never.
+    """A secret's rotation configuration and progress. Times are Unix times; 0 means never.
 
-    path: the secret's. known_as: what the rotator calls it. rotator: as it was named.
-    after_days, schedule, window_hours: as they were sent. enabled: whether they count.
-    since: when the schedule was set. rotated: when it was done last. due: when this is looked at; 0 for never.
-    version_id: of the version that is being made; "" while none is. step: which of STEPS is next.
-    tries, problem: how often that step failed in a row, and why.
+    path: the secret's path.
+    known_as: the secret's identifier that is sent to the rotator.
+    rotator: the rotator's name or ARN, as requested.
+    after_days, schedule, window_hours: the schedule, as requested. It applies only if `enabled` is set.
+    since: when the schedule was set.
+    rotated: when the last rotation finished.
+    due: when periodic work next processes this record.
+    version_id: the id of the version being created, or "" if no rotation is in progress.
+    step: the index of the next step in STEPS.
+    tries, problem: the number of consecutive failures of that step, and the last error.
     """
 
     format: int = 1
@@ -92,7 +97,7 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def rotation_period(self) -> int:
-        """See Timed: 0 for a schedule of cron."""
+        """Return the interval in seconds, or 0 for a cron schedule."""
         rate = _RATE.fullmatch(self.schedule)
         if rate is not None:
             return int(rate["count"]) * (HOUR_S if rate["unit"] == "hour" else DAY_S)
@@ -100,25 +105,25 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def rotation_schedule(self) -> str:
-        """See Timed: five fields of cron."""
+        """Return the schedule as a five-field cron expression, or "" for an interval."""
         return _five_fields(self.schedule) if self.schedule.startswith("cron") else ""
 
     @property
     def rotation_window(self) -> int:
-        """See Timed."""
+        """Return the rotation window in seconds."""
         return self.window_hours * HOUR_S
 
     def next(self, now: float) -> float:
-        """When the next one is due by itself; 0 for not at all."""
+        """Return the time of the next scheduled rotation, or 0 if there is none."""
         if not self.enabled or not (self.rotation_period or self.rotation_schedule):
             return 0
         return schedule.change_at(msgspec.structs.replace(self, rotated=max(self.since, self.rotated)), now)
 
 
 def _five_fields(expression: str) -> str:
-    """AWS's six fields as five: without the year, with days of the week from 0, and * for a day that is not said."""
-    found = _CRON.fullmatch(expression)
-    fields = found["fields"].split() if found else []
+    """Convert AWS's six-field cron expression to five fields: no year, weekdays counted from 0, and * for ?."""
+    match = _CRON.fullmatch(expression)
+    fields = match["fields"].split() if match else []
     if len(fields) != 6 or fields[5] != "*":
         raise InvalidArgument(
             'schedule must be "rate(10 days)", "rate(12 hours)", or six fields such as "cron(0 8 ? * SAT *)"',
@@ -129,7 +134,7 @@ def _five_fields(expression: str) -> str:
 
 
 async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
-    """Set rotation up, as far as the request says how, and begin one unless it is to wait."""
+    """Update the rotation configuration, and start a rotation unless `immediately` is false."""
     secret = await load_to_change(ctx, view)
     if secret is None:
         raise not_found()
@@ -141,7 +146,7 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["immediately"]:
         version_id = ctx.data["version_id"] or str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
         if before is not None and before.version_id == version_id:
-            return _shown(after, now)  # sent again
+            return _shown(after, now)  # a retried request
         after = msgspec.structs.replace(after, **begun(secret, version_id, now))
         store(ctx, view, secret, secret.with_promise(version_id))
     elif not after.version_id:
@@ -151,12 +156,12 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def at_once(now: float) -> float:
-    """When periodic work is to look at something next; it takes slots that are over."""
+    """Return a due time that periodic work picks up on its next run, which processes only elapsed slots."""
     return now - SLOT_S
 
 
 def begun(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
-    """What changes in a Rotation when one begins. Raises FailedPrecondition while a version is pending."""
+    """Return the `Rotation` fields that start a rotation. Raise FailedPrecondition if a version is pending."""
     labels = secret.labels()
     if secret.promised or labels.get(PENDING) not in (None, labels.get(CURRENT)):
         raise FailedPrecondition(
@@ -168,9 +173,9 @@ def begun(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
 
 
 def _check_known_as(ctx: HandlerContext, secret: Secret) -> None:
-    """Raise InvalidArgument for the name of another secret, which the rotator may change and the caller may not."""
+    """Raise InvalidArgument if `known_as` names another secret, which the rotator could modify for the caller."""
     name, path = ctx.data["known_as"], ctx.fields["path"]
-    arns = f"-{suffix_of(secret.id)}", f":{path}-{suffix_of('')}"  # the second one had no versions until now
+    arns = f"-{suffix_of(secret.id)}", f":{path}-{suffix_of('')}"  # the second is for an unversioned secret
     if name and name != path and not name.endswith(arns):
         raise InvalidArgument("known_as must be the path of this secret, or its ARN", field="known_as")
 
@@ -200,7 +205,7 @@ def _set_up(ctx: HandlerContext, before: Rotation | None) -> Rotation:
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
-    """Turn rotation off. A version that is being made stays as it is."""
+    """Disable rotation. A pending version is left unchanged."""
     secret = await load_to_change(ctx, view)
     before = None if secret is None else await rotation_of(view, secret)
     if secret is None:
@@ -214,12 +219,12 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_rotation(ctx: HandlerContext, view: StorageView) -> Response:
-    """How a secret is rotated, and how far that is."""
+    """Return a secret's rotation configuration and status."""
     secret = await load(ctx, view)
-    found = None if secret is None else await rotation_of(view, secret)
-    if found is None:
+    rotation = None if secret is None else await rotation_of(view, secret)
+    if rotation is None:
         raise not_found()
-    return _shown(found, ctx.now.timestamp())
+    return _shown(rotation, ctx.now.timestamp())
 
 
 def _shown(rotation: Rotation, now: float) -> Response:
@@ -227,7 +232,7 @@ def _shown(rotation: Rotation, now: float) -> Response:
 
 
 def rotation_details(rotation: Rotation, now: float) -> dict[str, Any]:
-    """A secret's rotation as answers have it."""
+    """Format a rotation for a response."""
     return {
         "enabled": rotation.enabled,
         "rotator": rotation.rotator,
@@ -244,18 +249,18 @@ def rotation_details(rotation: Rotation, now: float) -> dict[str, Any]:
 
 
 async def shown_rotation(ctx: HandlerContext, view: StorageView, secret: Secret) -> dict[str, Any] | None:
-    """The same for a secret that may have none."""
-    found = await rotation_of(view, secret) if secret.rotates else None
-    return None if found is None else rotation_details(found, ctx.now.timestamp())
+    """Format a secret's rotation for a response, or return None if it has none."""
+    rotation = await rotation_of(view, secret) if secret.rotates else None
+    return None if rotation is None else rotation_details(rotation, ctx.now.timestamp())
 
 
 async def rotation_of(view: StorageView, secret: Secret) -> Rotation | None:
-    """How a secret is rotated; None for one that never was."""
+    """Load a secret's rotation record, or return None if rotation was never configured."""
     return await find(view, f"{FOLDER}/{secret.id}", Rotation)
 
 
 def keep(view: StorageView, secret_id: str, before: Rotation | None, after: Rotation) -> None:
-    """Store a rotation, to be looked at when it is due."""
+    """Store a rotation and update its entry in the due index."""
     if before is not None and before.due:
         view.delete(due_at(before.due, FOLDER, secret_id))
     if after.due:

@@ -1,4 +1,4 @@
-"""The paths of rotation."""
+"""The endpoints for rotation and rotators."""
 
 from __future__ import annotations
 

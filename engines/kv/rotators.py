@@ -1,5 +1,6 @@
-"""Rotators: what makes a secret's next value, and has the system that it is for take it. An operator sets them up, as
-they say where nodes connect to.
+"""Rotators, which generate a secret's next value and apply it to the target system.
+
+Operators configure them, because they determine which hosts nodes connect to.
 
 rotators/<name>   a `Rotator`
 """
@@ -45,7 +46,7 @@ ROTATOR: Mapping[str, Field] = {
 
 
 class Rotator(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as in ROTATOR."""
+    """A rotator's configuration. ROTATOR describes the fields."""
 
     format: int = 1
     type: str
@@ -62,7 +63,7 @@ class Rotator(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def write_rotator(ctx: HandlerContext, view: StorageView) -> Response:
-    """Set one up."""
+    """Create or replace a rotator."""
     rotator = Rotator(**ctx.data)
     if rotator.type == HTTP:
         check_url(rotator.url, "url")
@@ -76,34 +77,34 @@ async def write_rotator(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_rotator(ctx: HandlerContext, view: StorageView) -> Response:
-    """Show one, without what it authorizes itself with."""
-    found = await find(view, f"{FOLDER}/{ctx.fields['name']}", Rotator)
-    if found is None:
+    """Return a rotator's configuration, without its Authorization header."""
+    rotator = await find(view, f"{FOLDER}/{ctx.fields['name']}", Rotator)
+    if rotator is None:
         raise NotFound("no rotator with this name exists")
-    shown: dict[str, Any] = msgspec.to_builtins(found)
-    return Response(data={name: shown[name] for name in ROTATOR if name != "authorization"})
+    config: dict[str, Any] = msgspec.to_builtins(rotator)
+    return Response(data={name: config[name] for name in ROTATOR if name != "authorization"})
 
 
 async def delete_rotator(ctx: HandlerContext, view: StorageView) -> Response:
-    """Forget one. Secrets that it rotates stay as they are."""
+    """Delete a rotator. The secrets that use it are not changed."""
     view.delete(f"{FOLDER}/{ctx.fields['name']}")
     return Response()
 
 
 async def list_rotators(ctx: HandlerContext, view: StorageView) -> Response:
-    """Their names."""
+    """List the names of the rotators."""
     names, warnings = await names_in(ctx, view, FOLDER)
     return Response(data={"keys": names}, warnings=warnings)
 
 
 async def find_rotator(view: StorageView, name: str) -> Rotator:
-    """The one that a secret names, by its name or by an ARN that ends with it."""
+    """Look up a rotator by its name, or by an ARN that ends with its name."""
     short = name.rpartition(":")[2]
-    found = await find(view, f"{FOLDER}/{short}", Rotator) if short and "/" not in short else None
-    if found is None:
+    rotator = await find(view, f"{FOLDER}/{short}", Rotator) if short and "/" not in short else None
+    if rotator is None:
         raise InvalidArgument(
             "no rotator with this name exists: an operator can create it at rotators/<name>",
             field="rotator",
             details=NO_ROTATOR,
         )
-    return found
+    return rotator

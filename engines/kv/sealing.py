@@ -1,5 +1,6 @@
-"""Data that is encrypted under a transit key in addition to the barrier: by the transit engine, for whoever asks, so
-that reading a secret takes the permission to decrypt with its key.
+"""Encryption of secret data with a transit key, in addition to the barrier.
+
+The transit engine is called on behalf of the caller, so reading the secret requires permission to decrypt with its key.
 """
 
 from __future__ import annotations
@@ -10,18 +11,18 @@ from holdfast.core.plugin import HandlerContext, Operation
 
 
 async def sealed(ctx: HandlerContext, key: str, data: bytes) -> bytes:
-    """What is stored. key: with its mount; "" for none."""
+    """Encrypt data with the transit key "<mount>/<name>". Return it unchanged if `key` is empty."""
     return await _ask(ctx, "encrypt", key, "plaintext", data) if key else data
 
 
 async def opened(ctx: HandlerContext, key: str, record: bytes) -> bytes:
-    """What `sealed` was given."""
+    """Decrypt a record with the transit key "<mount>/<name>". Return it unchanged if `key` is empty."""
     return await _ask(ctx, "decrypt", key, "ciphertext", record) if key else record
 
 
 async def _ask(ctx: HandlerContext, what: str, key: str, member: str, data: bytes) -> bytes:
     mount, _, name = key.rpartition("/")
     encrypts = what == "encrypt"
-    sent = base64.b64encode(data).decode() if encrypts else data.decode()
-    found = await ctx.elsewhere(Operation.UPDATE, f"{mount}/{what}/{name}", {member: sent})
-    return str(found["ciphertext"]).encode() if encrypts else base64.b64decode(found["plaintext"])
+    payload = base64.b64encode(data).decode() if encrypts else data.decode()
+    response = await ctx.elsewhere(Operation.UPDATE, f"{mount}/{what}/{name}", {member: payload})
+    return str(response["ciphertext"]).encode() if encrypts else base64.b64decode(response["plaintext"])

@@ -1,8 +1,10 @@
-"""A secret without its data: its versions and settings, and how each operation changes them. Pure; time is passed in.
+"""A secret's metadata and its state transitions, as pure functions that take the time as an argument.
 
-Version numbers count from 1 without gaps. The newest `max_versions` are kept, and those that a stage label was put on;
-writing one more drops the oldest for good. A version's life: live -> deleted <-> live, and from both -> destroyed,
-where it stays. A secret's: live <-> deleted with all its versions -> purged.
+Versions are numbered from 1 without gaps. The newest `max_versions` are retained, as are versions with an explicit
+stage label; each further write permanently drops the oldest.
+
+Version states: live <-> deleted, and from either -> destroyed, which is final.
+Secret states: live <-> deleted with all its versions -> purged.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from holdfast.engines.kv.versions import Attributes, Version, hex_id_of, id_of
 MAX_VERSIONS_DEFAULT = 10
 
 MAX_VERSIONS_LIMIT = 1000
-"""The most versions a secret may keep: all their metadata is one record, rewritten by every change."""
+"""The upper limit of `max_versions`. The metadata of all versions is one record, which every change rewrites."""
 
 _FORMAT = 1
 
@@ -26,10 +28,11 @@ NOTHING_SAID = Attributes()
 
 
 class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """What holds for the secrets of a mount that do not say; `cas_required` for all of them. Members as in `Secret`.
+    """A mount's defaults for the settings of `Secret`. `cas_required` applies to all secrets.
 
-    recovery_window_s: how long a deleted secret can be recovered where the deletion does not say; 0 for not at all.
-    purge_protection: whether nothing is removed for good before its recovery window is over."""
+    recovery_window_s: the default recovery window of a deleted secret; 0 disables recovery.
+    purge_protection: whether permanent removal is forbidden until the recovery window has expired.
+    """
 
     max_versions: int = 0
     cas_required: bool = False
@@ -39,12 +42,12 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
     format: int = _FORMAT
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Serialize for storage."""
         return msgspec.msgpack.encode(self)
 
     @classmethod
     def decode(cls, record: bytes) -> MountSettings:
-        """Raises ValueError when the record was not made by `encode`."""
+        """Parse a stored record. Raise ValueError if `encode` did not produce it."""
         settings = msgspec.msgpack.decode(record, type=cls)
         if settings.format != _FORMAT:
             raise ValueError(f"mount settings of format {settings.format}")
@@ -54,20 +57,20 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
 class Secret(msgspec.Struct, frozen=True, kw_only=True):
     """A secret's metadata.
 
-    id: names the secret's data in storage; a secret made anew under an old path has another.
-    newest: the newest version's number; 0 when there is none.
-    oldest: the oldest version kept; as in Vault 0 until as many versions as are kept have been written.
+    id: identifies the secret's data in storage. A secret that is recreated at the same path gets a new id.
+    newest: the newest version's number, or 0 if there is no version.
+    oldest: the oldest retained version. As in Vault, it is 0 until `max_versions` versions have been written.
     max_versions: 0 means MAX_VERSIONS_DEFAULT.
-    delete_version_after_s: how long a new version lives, in seconds; 0 means for ever.
-    custom_metadata: also the tags of the versions that have none of their own.
-    stages: the labels that do not stand where they stand by themselves (`stages.to_store`).
-    changed: when anything of it but its versions was last changed.
-    rotates: whether there is a record of its rotation (`rotation.py`).
-    promised: the id of the version that a rotation is going to write; "" while there is none.
-    key: the transit key that new versions are encrypted under in addition, with its mount; "" for none.
-    guarded: whether it has a resource policy (`resource_policy.py`).
-    replicas: the clusters that clients of AWS asked to have it in too.
-    deleted, purged: when the secret was deleted as a whole, and when it goes for good; None while it is not.
+    delete_version_after_s: the lifetime of a new version in seconds; 0 means unlimited.
+    custom_metadata: also the tags of versions that have none of their own.
+    stages: the labels that differ from the implicit ones (`stages.to_store`).
+    changed: the time of the last change other than a new version.
+    rotates: whether the secret has a rotation record (`rotation.py`).
+    promised: the version id reserved by a rotation in progress, or "".
+    key: the transit key ("<mount>/<name>") that additionally encrypts new versions, or "".
+    guarded: whether the secret has a resource policy (`resource_policy.py`).
+    replicas: the clusters that AWS clients requested replication to.
+    deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
     """
 
     id: str
@@ -93,36 +96,36 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     format: int = _FORMAT
 
     def __repr__(self) -> str:
-        return f"<Secret current={self.current} versions={len(self.versions)}>"  # custom metadata is the user's
+        return f"<Secret current={self.current} versions={len(self.versions)}>"  # omit the user's custom metadata
 
     @property
     def current(self) -> int:
-        """The version that a read without a number gives; 0 when there is none."""
+        """Return the number of the version that a read returns by default, or 0 if there is none."""
         return self.stages.get(CURRENT, self.newest) if self.stages else self.newest
 
     def labels(self) -> dict[str, int]:
-        """Every stage label with the number of its version."""
+        """Map each stage label to its version number."""
         return labels_of(self.stages, self.newest, self.versions)
 
     def number_of(self, version_id: str) -> int | None:
-        """The version with an id, in either form (`versions.py`)."""
+        """Return the number of the version with this id, in its original or hexadecimal form, or None."""
         for number, version in self.versions.items():
-            known = id_of(self.id, number, version)
-            if version_id in (known, hex_id_of(known)):
+            candidate = id_of(self.id, number, version)
+            if version_id in (candidate, hex_id_of(candidate)):
                 return number
         return None
 
     def tags_of(self, number: int) -> dict[str, str]:
-        """The tags of a version."""
+        """Return the tags of a version."""
         own = self.versions[number].attributes.tags
         return self.custom_metadata if own is None else own
 
     def readable(self, number: int, now: datetime) -> bool:
-        """Whether the data of a version may be answered at this time."""
+        """Return whether a version's data can be read at `now`."""
         return self.deleted is None and self.versions[number].readable(now)
 
     def version(self, number: int) -> Version | None:
-        """A version's metadata; number 0 means the current one. None when it was never written or is kept no more."""
+        """Return a version's metadata (0 selects the current version), or None if it does not exist."""
         return self.versions.get(number or self.current)
 
     def with_new_version(
@@ -135,8 +138,11 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         form: str = "",
         attributes: Attributes = NOTHING_SAID,
     ) -> tuple[Secret, list[int]]:
-        """The secret after a write, and the versions whose data falls out of it. mount: what holds where the secret
-        does not say. labels: put on the version; the first one is AWSCURRENT whatever they are."""
+        """Return the secret with a new version, and the numbers of the versions whose data must be dropped.
+
+        mount: defaults for settings that the secret does not set.
+        labels: the new version's stage labels. A secret's first version always gets AWSCURRENT too.
+        """
         mount = mount or MountSettings()
         version = Version(
             now, self._deletion_after(now, mount), name=name, form=form, attributes=attributes, key=self.key
@@ -146,15 +152,15 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     def with_version(
         self, number: int, version: Version, mount: MountSettings, labels: Iterable[str] = (CURRENT,)
     ) -> tuple[Secret, list[int]]:
-        """As `with_new_version`, for one that is given. number: the next one; any where there are no versions."""
-        kept = self.max_versions or mount.max_versions or MAX_VERSIONS_DEFAULT
-        oldest = number - kept + 1 if number - self.oldest >= kept else self.oldest
+        """Like `with_new_version`, for a given version. `number` must be the next one, unless there are none."""
+        retained = self.max_versions or mount.max_versions or MAX_VERSIONS_DEFAULT
+        oldest = number - retained + 1 if number - self.oldest >= retained else self.oldest
         versions = {**self.versions, number: version}
         labelled: dict[str, int] = {}
-        by_hand = bool(self.stages) or labels != (CURRENT,)  # else they follow this write by themselves
-        if by_hand:
+        explicit = bool(self.stages) or labels != (CURRENT,)  # otherwise the labels move implicitly
+        if explicit:
             labelled = moved(self.labels(), labels if self.versions else {CURRENT, *labels}, number)
-        pinned = to_store(labelled, number, versions) if by_hand else {}
+        pinned = to_store(labelled, number, versions) if explicit else {}
         dropped = [earlier for earlier in self.versions if earlier < oldest and earlier not in pinned.values()]
         for earlier in dropped:
             del versions[earlier]
@@ -165,71 +171,75 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
             versions=versions,
             promised="" if version.name == self.promised else self.promised,
             stages=to_store({label: at for label, at in labelled.items() if at in versions}, number, versions)
-            if by_hand
+            if explicit
             else {},
         )
         return changed, dropped
 
     def with_label(self, label: str, to: int | None, away_from: int | None) -> Secret:
-        """The secret with a stage label moved, put on a version or taken away. Its tags stay, whichever version becomes
-        the current one. Raises InvalidArgument."""
+        """Return the secret with a stage label attached, moved or removed. Raise InvalidArgument for an invalid move.
+
+        The secret's tags stay the same, whichever version becomes current.
+        """
         labels = moved_by_hand(self.labels(), label, to, away_from)
         changed = self._replace(stages=to_store(labels, self.newest, self.versions))
         return changed if changed.current == self.current else changed.with_tags(changed.current, self.custom_metadata)
 
     def with_guard(self, *, guarded: bool) -> Secret:
-        """The secret with a resource policy, or without one."""
+        """Return the secret marked as having, or not having, a resource policy."""
         return self._replace(guarded=guarded)
 
     def with_promise(self, version_id: str) -> Secret:
-        """The secret while a rotation is to write a version, or, without an id, once it is not."""
+        """Return the secret with a version id reserved for a rotation. An empty id clears the reservation."""
         return self._replace(rotates=True, promised=version_id)
 
     def with_attributes(self, number: int, attributes: Attributes) -> Secret:
-        """The secret with other attributes of a version."""
+        """Return the secret with a version's attributes replaced."""
         version = msgspec.structs.replace(self.versions[number], attributes=attributes)
         return self._with_versions({number: version})
 
     def with_tags(self, number: int, tags: Mapping[str, str]) -> Secret:
-        """The secret with other tags of one version. Those of the current one are the secret's; the others keep what
-        they had."""
+        """Return the secret with one version's tags replaced.
+
+        The current version's tags are the secret's tags. Other versions retain their previous tags.
+        """
         if number != self.current:
             own = msgspec.structs.replace(self.versions[number].attributes, tags=dict(tags))
             return self.with_attributes(number, own)
-        kept = {
+        preserved = {
             earlier: msgspec.structs.replace(version.attributes, tags=self.custom_metadata)
             for earlier, version in self.versions.items()
             if earlier != number and version.attributes.tags is None and self.custom_metadata != tags
         }
         shared = msgspec.structs.replace(self.versions[number].attributes, tags=None)
         changed = self.with_attributes(number, shared)
-        for earlier, attributes in kept.items():
+        for earlier, attributes in preserved.items():
             changed = changed.with_attributes(earlier, attributes)
         return changed._replace(custom_metadata=dict(tags))
 
     def with_deletion(self, deleted: datetime | None, purged: datetime | None) -> Secret:
-        """The secret deleted as a whole until it is purged, or recovered."""
+        """Return the secret marked as deleted until `purged`, or as recovered if both times are None."""
         return self._replace(deleted=deleted, purged=purged)
 
     def gone(self, now: datetime) -> bool:
-        """Whether the time to recover it is over."""
+        """Return whether the secret's recovery window has expired."""
         return self.purged is not None and self.purged <= now
 
     def with_deleted(self, numbers: Iterable[int], now: datetime) -> Secret:
-        """The secret after a soft delete; versions that are missing, deleted or destroyed stay as they are."""
+        """Return the secret with versions soft-deleted. Ignore missing, deleted and destroyed versions."""
         return self._with_versions(
             {n: _until(v, now) for n in numbers if (v := self.versions.get(n)) and v.readable(now)}
         )
 
     def with_undeleted(self, numbers: Iterable[int], now: datetime, mount: MountSettings | None = None) -> Secret:
-        """The secret after an undelete, which also starts `delete_version_after` again; destroyed versions stay so."""
+        """Return the secret with versions undeleted, restarting `delete_version_after`. Ignore destroyed versions."""
         deletion = self._deletion_after(now, mount or MountSettings())
         return self._with_versions(
             {n: _until(v, deletion) for n in numbers if (v := self.versions.get(n)) and not v.destroyed}
         )
 
     def with_destroyed(self, numbers: Iterable[int]) -> tuple[Secret, list[int]]:
-        """The secret after a destroy, and the versions whose data goes with it."""
+        """Return the secret with versions destroyed, and the numbers of the versions whose data must be dropped."""
         destroyed = {
             n: msgspec.structs.replace(v, destroyed=True)
             for n in numbers
@@ -248,8 +258,11 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         replicas: tuple[str, ...] | None = None,
         key: str | None = None,
     ) -> Secret:
-        """The secret with other settings; None leaves one as it is. Versions over a lowered maximum go with the next
-        write, and `updated` is the time of the newest version, both as in Vault."""
+        """Return the secret with updated settings. None leaves a setting unchanged.
+
+        As in Vault, a lower `max_versions` takes effect on the next write, and `updated` remains the time of the newest
+        version.
+        """
         return self._replace(
             max_versions=self.max_versions if max_versions is None else max_versions,
             cas_required=self.cas_required if cas_required is None else cas_required,
@@ -263,16 +276,16 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def stored_versions(self) -> list[int]:
-        """The versions whose data is in storage."""
+        """Return the numbers of the versions whose data is in storage."""
         return [number for number, version in self.versions.items() if not version.destroyed]
 
     def encode(self) -> bytes:
-        """The stored form."""
+        """Serialize for storage."""
         return msgspec.msgpack.encode(self)
 
     @classmethod
     def decode(cls, record: bytes) -> Secret:
-        """Raises ValueError when the record was not made by `encode`."""
+        """Parse a stored record. Raise ValueError if `encode` did not produce it."""
         secret = msgspec.msgpack.decode(record, type=cls)
         if secret.format != _FORMAT:
             raise ValueError(f"secret metadata of format {secret.format}")

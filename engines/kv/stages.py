@@ -1,8 +1,7 @@
-"""Stage labels: names that point to versions of a secret, with the meanings of AWS Secrets Manager. Pure.
+"""Pure functions for stage labels, which point to versions of a secret as in AWS Secrets Manager.
 
-AWSCURRENT is the version that a read without a number gives, in every protocol, and AWSPREVIOUS the one that was it
-before. Both follow writes by themselves, so nothing is stored of them as long as they stand at the newest version and
-the one before it.
+AWSCURRENT is the version that a read returns by default, in every protocol. AWSPREVIOUS is the previous current
+version. Both move automatically on writes, and are not stored while they point to the two newest versions.
 """
 
 from __future__ import annotations
@@ -14,26 +13,26 @@ from holdfast.proto.errors import InvalidArgument
 CURRENT, PREVIOUS, PENDING = "AWSCURRENT", "AWSPREVIOUS", "AWSPENDING"
 
 STAGES_MAX = 20
-"""How many labels a secret may have."""
+"""The maximum number of labels on a secret."""
 
 _NOWHERE = 0
 
 
 def labels_of(stored: Mapping[str, int], newest: int, versions: Container[int]) -> dict[str, int]:
-    """Every label with the number of its version."""
+    """Map each label, stored or implicit, to its version number."""
     labels = {CURRENT: newest, PREVIOUS: newest - 1, **stored}
     return {label: number for label, number in labels.items() if number in versions}
 
 
 def to_store(labels: Mapping[str, int], newest: int, versions: Container[int]) -> dict[str, int]:
-    """What is kept of them."""
-    by_itself = labels_of({}, newest, versions)
-    stored = {label: number for label, number in labels.items() if by_itself.get(label) != number}
-    return stored | {label: _NOWHERE for label in by_itself if label not in labels}
+    """Return the labels that must be stored because they differ from the implicit ones."""
+    implicit = labels_of({}, newest, versions)
+    stored = {label: number for label, number in labels.items() if implicit.get(label) != number}
+    return stored | {label: _NOWHERE for label in implicit if label not in labels}
 
 
 def moved(labels: Mapping[str, int], wanted: Iterable[str], number: int) -> dict[str, int]:
-    """The labels when some are put on a version. Where AWSCURRENT goes, AWSPREVIOUS takes its place."""
+    """Return the labels after attaching `wanted` to a version. If AWSCURRENT moves, AWSPREVIOUS takes its place."""
     after = {**labels, **dict.fromkeys(wanted, number)}
     before = labels.get(CURRENT)
     if before is not None and after[CURRENT] != before:
@@ -44,11 +43,12 @@ def moved(labels: Mapping[str, int], wanted: Iterable[str], number: int) -> dict
 
 
 def moved_by_hand(labels: Mapping[str, int], label: str, to: int | None, away_from: int | None) -> dict[str, int]:
-    """The labels when one is moved, put somewhere or taken away.
+    """Return the labels after explicitly attaching, moving or removing one label.
 
-    Raises InvalidArgument when `away_from` is not where the label stands: whoever moves one says where from."""
-    stands_at = labels.get(label)
-    if away_from is not None and away_from != stands_at:
+    Raise InvalidArgument unless `away_from` names the version that the label is taken from.
+    """
+    attached_to = labels.get(label)
+    if away_from is not None and away_from != attached_to:
         raise InvalidArgument("the stage label is not attached to the version in remove_from", field="remove_from")
     if to is None and away_from is None:
         raise InvalidArgument("send move_to, remove_from, or both", field="move_to")
@@ -56,7 +56,7 @@ def moved_by_hand(labels: Mapping[str, int], label: str, to: int | None, away_fr
         if label == CURRENT:
             raise InvalidArgument(f"{CURRENT} cannot be removed, only moved: send move_to", field="move_to")
         return {name: number for name, number in labels.items() if name != label}
-    if stands_at not in (None, to, away_from):
+    if attached_to not in (None, to, away_from):
         raise InvalidArgument(
             "the stage label is attached to another version: name that version in remove_from", field="remove_from"
         )

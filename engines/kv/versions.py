@@ -1,4 +1,4 @@
-"""One version of a secret without its data: its times, its id, and what its writer said of it. Pure."""
+"""The metadata of one version of a secret: timestamps, id and attributes. No I/O."""
 
 from __future__ import annotations
 
@@ -16,9 +16,12 @@ _LETTERS = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
 
 class Attributes(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What most versions have nothing of. not_before, expires: as the writer means them; they refuse nothing.
+    """The optional attributes of a version.
 
-    updated: when this was last changed. tags: the version's own, where they are not those of the secret."""
+    not_before, expires: informational, not enforced.
+    updated: when the attributes last changed.
+    tags: the version's own tags, or None if it shares the secret's tags.
+    """
 
     disabled: bool = False
     not_before: datetime | None = None
@@ -32,11 +35,13 @@ class Attributes(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Version(msgspec.Struct, frozen=True, array_like=True):
-    """deletion: when it is or becomes deleted; None when never. Times are UTC.
+    """A version's metadata. Times are in UTC.
 
-    name: the id that its writer chose; "" for the one that it has by itself (`id_of`).
-    form: how its data is stored, one of `contents.Form`. key: the transit key that it is encrypted under in addition,
-    with its mount; "" for none."""
+    deletion: when the version was or will be deleted, or None.
+    name: the id chosen by the writer, or "" for a derived id (`id_of`).
+    form: how the data is stored, a `Form` value.
+    key: the transit key ("<mount>/<name>") that additionally encrypts the data, or "".
+    """
 
     created: datetime
     deletion: datetime | None = None
@@ -50,27 +55,27 @@ class Version(msgspec.Struct, frozen=True, array_like=True):
         return "<Version>"
 
     def readable(self, now: datetime) -> bool:
-        """Whether the data may be answered at this time."""
+        """Return whether the data can be read at `now`."""
         return not self.destroyed and not self.deleted(now)
 
     def deleted(self, now: datetime) -> bool:
-        """Whether the deletion time has come."""
+        """Return whether the deletion time has passed."""
         return self.deletion is not None and self.deletion <= now
 
 
 def id_of(secret_id: str, number: int, version: Version) -> str:
-    """The id of a version: its writer's, or a UUID made of the secret's id and the number."""
+    """Return a version's id: the one chosen by the writer, or a UUID derived from the secret's id and the number."""
     return version.name or str(uuid.UUID(f"{secret_id[:24]:0>24}{number:08x}"))
 
 
 def hex_id_of(version_id: str) -> str:
-    """The same in 32 hexadecimal digits, for protocols whose ids have that form."""
+    """Convert a version id to 32 hexadecimal digits, for protocols that require this form."""
     plain = version_id.replace("-", "").lower()
     return plain if _HEX_ID.fullmatch(plain) else hashlib.sha256(version_id.encode()).hexdigest()[:32]
 
 
 def suffix_of(secret_id: str) -> str:
-    """The six characters at the end of a secret's ARN."""
+    """Return the six-character suffix of a secret's ARN."""
     number, letters = int(secret_id[:16] or "0", 16), ""
     for _ in range(SUFFIX_CHARS):
         number, letter = divmod(number, len(_LETTERS))

@@ -1,5 +1,7 @@
-"""Writing versions: their data, and what their writer says of them. Permission to write data alone changes nothing that
-stands in the metadata."""
+"""Handlers that write versions, their attributes and their stage labels.
+
+Permission to write data does not by itself allow changing a secret's settings or tags.
+"""
 
 from __future__ import annotations
 
@@ -37,11 +39,11 @@ from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, Perm
 VERSION_ID_CHARACTERS_MIN = 32
 
 SAME_ID = {"kind": "version_exists"}
-"""The details of the refusal of other data under an id that a version has."""
+"""Error details for a write of different data under an existing version id."""
 
 
 async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
-    """A new version."""
+    """Write a new version."""
     content = await content_of(ctx)
     secret, mount = await load_to_change(ctx, view), await read_settings(view)
     if secret is not None and (name := ctx.data["version_id"]) and (number := secret.number_of(name)) is not None:
@@ -57,7 +59,7 @@ async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def patch_data(ctx: HandlerContext, view: StorageView) -> Response:
-    """A new version that is the current one with a JSON merge patch applied (RFC 7396)."""
+    """Write a new version by applying a JSON merge patch (RFC 7396) to the current version."""
     patch = secret_data(ctx.data)
     secret, mount = await load_to_change(ctx, view), await read_settings(view)
     if secret is None:
@@ -72,7 +74,7 @@ async def patch_data(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def write_attributes(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change what is said of a version."""
+    """Update a version's attributes."""
     before = await load_to_change(ctx, view)
     if before is None:
         raise not_found()
@@ -90,7 +92,7 @@ async def write_attributes(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def write_stages(ctx: HandlerContext, view: StorageView) -> Response:
-    """Put a stage label on a version, move it there from another, or take it away."""
+    """Attach a stage label to a version, move it, or remove it."""
     secret = await load_to_change(ctx, view)
     if secret is None:
         raise not_found()
@@ -108,16 +110,16 @@ async def write_stages(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def attributes_of(data: Mapping[str, Any], before: Attributes = NOTHING_SAID) -> Attributes:
-    """What a request says of a version, but for its tags, over what was said before."""
+    """Return `before` updated with the attributes in a request, except tags."""
     names = ("not_before", "expires", "content_type")
-    said = {name: data[name] for name in names if data.get(name) is not None}
+    changes = {name: data[name] for name in names if data.get(name) is not None}
     if data.get("enabled") is not None:
-        said["disabled"] = not data["enabled"]
-    return msgspec.structs.replace(before, **said) if said else before
+        changes["disabled"] = not data["enabled"]
+    return msgspec.structs.replace(before, **changes) if changes else before
 
 
 async def _again(ctx: HandlerContext, view: StorageView, secret: Secret, number: int, content: Content) -> Response:
-    """The answer to a write under the id of a version that is there. Raises AlreadyExists for other data."""
+    """Respond to a write that repeats an existing version id. Raise AlreadyExists if the data differs."""
     if not secret.readable(number, ctx.now) or await read_content(ctx, view, secret, number) != content:
         raise AlreadyExists(
             "a version with this id already exists with different data: use a new id for new data", details=SAME_ID
@@ -164,6 +166,6 @@ async def _add_version(
 def _written(ctx: HandlerContext, secret: Secret, number: int) -> Response:
     if ctx.data.get("details"):
         return Response(data={**version_details(secret, number), "secret": secret_details(secret)})
-    answer = version_metadata(secret, number)
+    response = version_metadata(secret, number)
     name = ctx.data.get("version_id", "")
-    return Response(data={**answer, "version_id": name} if name else answer)
+    return Response(data={**response, "version_id": name} if name else response)

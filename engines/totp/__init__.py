@@ -1,4 +1,4 @@
-"""The TOTP engine: one-time passwords by time (RFC 6238), made for other services or checked for one's own."""
+"""The TOTP engine: generates and validates time-based one-time passwords (RFC 6238)."""
 
 from holdfast.engines.totp.engine import TotpEngine
 

@@ -1,7 +1,7 @@
-"""The TOTP engine's paths, with the meanings of Vault's.
+"""The TOTP engine's endpoints, compatible with Vault's.
 
 keys/<name>    the key (`Key`)
-used/<name>    the periods whose code was taken already, as long as they could be taken again
+used/<name>    the periods whose codes were used, retained while those codes would still be valid
 """
 
 from __future__ import annotations
@@ -53,12 +53,12 @@ _CHECK = {"code": Text("The code to validate.", bytes_max=32, required=True, sec
 
 class _Keys(Folder[Key]):
     def shown(self, name: str, record: Key) -> dict[str, Any]:  # noqa: ARG002
-        """What it is for."""
+        """Return the key's settings, without the secret."""
         names = ("account_name", "algorithm", "digits", "issuer")
         return {**{name: getattr(record, name) for name in names}, "period": record.period_s}
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Delete a key, if there is one, and what it has taken."""
+        """Delete a key, if it exists, and its record of used codes."""
         view.delete(f"used/{ctx.fields['name']}")
         return await super().delete(ctx, view)
 
@@ -67,13 +67,12 @@ _KEYS = _Keys("keys", Key, "key", "The name of the key.")
 
 
 class TotpEngine:
-    """Stateless: everything is in the view."""
+    """The TOTP secrets engine. All state is in the storage view."""
 
     type = "totp"
     help = "Time-based one-time passwords (TOTP): generates codes for other services, or validates codes for your own."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             *_KEYS.record_paths(
                 OperationSpec(self.create, "Generate or import a key.", _CREATE),
@@ -95,7 +94,7 @@ class TotpEngine:
         )
 
     async def create(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make or bring a key. One that is there is replaced."""
+        """Generate or import a key, replacing any key with the same name."""
         data = ctx.data
         if data["generate"]:
             if data["url"] or data["key"]:
@@ -114,27 +113,27 @@ class TotpEngine:
         return Response(data=key.shown(data["qr_size"]))
 
     async def code(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """The present code."""
+        """Generate the current code."""
         key = await _KEYS.load(ctx, view)
         return Response(data={"code": key.code(key.period_at(ctx.now))})
 
     async def check(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Whether a code is right. One that was is taken no second time, wherever it is sent."""
+        """Validate a code. Each code is accepted only once across all nodes."""
         key = await _KEYS.load(ctx, view)
-        given = "".join(ctx.data["code"].split())
-        period = key.period_of(given, ctx.now)
+        code = "".join(ctx.data["code"].split())
+        period = key.period_of(code, ctx.now)
         if period is None:
             return Response(data={"valid": False})
         used = await _used(ctx, view)
         if period in used:
             raise FailedPrecondition("this code was already used: wait for the next one")
-        left = [one for one in used if one >= key.period_at(ctx.now) - key.skew]
-        view.put(f"used/{ctx.fields['name']}", msgspec.msgpack.encode([*left, period]))
+        recent = [used_period for used_period in used if used_period >= key.period_at(ctx.now) - key.skew]
+        view.put(f"used/{ctx.fields['name']}", msgspec.msgpack.encode([*recent, period]))
         return Response(data={"valid": True})
 
 
 def _key(data: Mapping[str, Any], secret: bytes) -> Key:
-    """A key with the settings of a request. Raises InvalidArgument."""
+    """Build a key from a request's parameters. Raise InvalidArgument if they are invalid."""
     algorithm = (data["algorithm"] or "SHA1").upper().replace("-", "")
     if algorithm not in ALGORITHMS:
         raise InvalidArgument(f"algorithm must be one of {', '.join(ALGORITHMS)}", field="algorithm")

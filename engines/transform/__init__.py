@@ -1,4 +1,4 @@
-"""Values that are to look like what they stand for: format-preserving encryption, masking and tokens."""
+"""The transform engine: format-preserving encryption, masking and tokenization."""
 
 from holdfast.engines.transform.engine import TransformEngine
 

@@ -1,4 +1,4 @@
-"""Encoding and decoding for a role, one value or many in a request."""
+"""The encode, decode and token endpoints of a role, for single values and batches."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ from holdfast.proto.errors import InvalidArgument
 TWEAK_BYTES = 7
 _VALUE_BYTES_MAX = 4096
 _LENGTH_MAX = 256
-"""How many characters are encrypted at most: what that costs grows with their square."""
+"""The maximum number of characters to encrypt. The cost is quadratic in the length."""
 
 _STEPS_MAX = 200
-"""How often a value is encrypted until its pattern matches."""
+"""The maximum number of times to re-encrypt a value until it matches its pattern (cycle walking)."""
 
 _TURN = 10
-"""After how many values others have theirs."""
+"""How many values to process before yielding to the event loop."""
 
 _BY = Text("The name of the transformation. Required if the role has several.")
 _TWEAK = Base64("The tweak for format-preserving encryption: 7 bytes in base64.")
@@ -76,7 +76,7 @@ REMOVE: Mapping[str, Field] = {
 
 @dataclass
 class _Work:
-    """A request of a role. What is configured is looked up once for it, however many values it has."""
+    """The state of one request. Caches transformations and ciphers across the items of a batch."""
 
     ctx: HandlerContext
     view: StorageView
@@ -86,7 +86,10 @@ class _Work:
     count: int = 0
 
     async def by(self, item: Mapping[str, Any], kind: str = "") -> tuple[str, Transformation, Key]:
-        """The transformation that is meant. kind: what it has to be. Raises InvalidArgument."""
+        """Return the name, configuration and key of an item's transformation.
+
+        Raise InvalidArgument if the role may not use it, or if `kind` is set and its type differs.
+        """
         self.count += 1
         if self.count % _TURN == 0:
             await asyncio.sleep(0)
@@ -99,28 +102,28 @@ class _Work:
             [name] = self.role.transformations
         if name not in self.known:
             self.known[name] = await self._allowed(name)
-        found, key = self.known[name]
-        if kind and found.type != kind:
+        transformation, key = self.known[name]
+        if kind and transformation.type != kind:
             raise InvalidArgument(f"this operation requires a transformation of type {kind}", field="transformation")
-        return name, found, key
+        return name, transformation, key
 
     async def _allowed(self, name: str) -> tuple[Transformation, Key]:
-        found = await find(self.view, f"transformation/{name}", Transformation) if "/" not in name else None
+        transformation = await find(self.view, f"transformation/{name}", Transformation) if "/" not in name else None
         role = self.ctx.fields["role"]
-        allowed = found is not None and any(matches(pattern, role) for pattern in found.allowed_roles)
-        if found is None or name not in self.role.transformations or not allowed:
+        allowed = transformation is not None and any(matches(pattern, role) for pattern in transformation.allowed_roles)
+        if transformation is None or name not in self.role.transformations or not allowed:
             raise InvalidArgument(
                 "the role may not use this transformation: it must be in the role's transformations, and the"
                 " role in its allowed_roles",
                 field="transformation",
             )
         key = await find(self.view, f"key/{name}", Key) or Key(secret=b"", tweak=b"")
-        return found, key
+        return transformation, key
 
     async def tokens(self, item: Mapping[str, Any]) -> Tokens:
-        """Those of the transformation that is meant."""
-        name, found, key = await self.by(item, TOKENIZATION)
-        return Tokens(self.ctx, self.view, name, found, key)
+        """Return the token store of an item's transformation."""
+        name, transformation, key = await self.by(item, TOKENIZATION)
+        return Tokens(self.ctx, self.view, name, transformation, key)
 
 
 Serve = Callable[[_Work, Mapping[str, Any]], Awaitable[dict[str, Any]]]
@@ -144,17 +147,21 @@ def _served(members: Mapping[str, Field], serve: Serve) -> Callable[[HandlerCont
 
 
 async def _encode(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
-    name, found, key = await work.by(item)
-    if found.type == TOKENIZATION:
-        expires = _expires(work.ctx, item, found.max_ttl)
-        token = await Tokens(work.ctx, work.view, name, found, key).make(item["value"], expires, item["metadata"] or {})
+    name, transformation, key = await work.by(item)
+    if transformation.type == TOKENIZATION:
+        expires = _expires(work.ctx, item, transformation.max_ttl)
+        token = await Tokens(work.ctx, work.view, name, transformation, key).make(
+            item["value"], expires, item["metadata"] or {}
+        )
         return {"encoded_value": token}
-    template = await template_of(work.view, found.template)
+    template = await template_of(work.view, transformation.template)
     spans, text = templates.parts(template.pattern, item["value"])
-    if found.type == MASKING:
-        return {"encoded_value": templates.replaced(item["value"], spans, found.masking_character * len(text))[0]}
-    tweak, added = _tweak(found, key, item), dict[str, str]()
-    if found.tweak_source == GENERATED:
+    if transformation.type == MASKING:
+        return {
+            "encoded_value": templates.replaced(item["value"], spans, transformation.masking_character * len(text))[0]
+        }
+    tweak, added = _tweak(transformation, key, item), dict[str, str]()
+    if transformation.tweak_source == GENERATED:
         tweak = work.ctx.random_bytes(TWEAK_BYTES)
         added["tweak"] = base64.b64encode(tweak).decode()
     cipher = await _cipher(work, name, template.alphabet, key, text)
@@ -169,28 +176,31 @@ async def _encode(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def _decode(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
-    name, found, key = await work.by(item)
-    if found.type == MASKING:
+    name, transformation, key = await work.by(item)
+    if transformation.type == MASKING:
         raise InvalidArgument("a masked value cannot be decoded", field="transformation")
-    if found.type == TOKENIZATION:
-        return {"decoded_value": await Tokens(work.ctx, work.view, name, found, key).value(item["value"])}
-    template = await template_of(work.view, found.template)
+    if transformation.type == TOKENIZATION:
+        return {"decoded_value": await Tokens(work.ctx, work.view, name, transformation, key).value(item["value"])}
+    template = await template_of(work.view, transformation.template)
     spans, text = templates.parts(template.pattern, item["value"])
-    tweak = _tweak(found, key, item)
+    tweak = _tweak(transformation, key, item)
     cipher = await _cipher(work, name, template.alphabet, key, text)
     whole, groups = _walked(template.pattern, item["value"], spans, text, lambda one: cipher.decrypt(one, tweak))
-    if wanted := work.ctx.fields.get("decode_format"):
-        if wanted not in template.decode_formats:
+    if format_name := work.ctx.fields.get("decode_format"):
+        if format_name not in template.decode_formats:
             raise InvalidArgument("the template has no such decode format", field="decode_format")
-        whole = templates.formatted(template.pattern, template.decode_formats[wanted], groups)
+        whole = templates.formatted(template.pattern, template.decode_formats[format_name], groups)
     return {"decoded_value": whole}
 
 
 def _walked(
     pattern: str, value: str, spans: Sequence[tuple[int, int]], text: str, step: Callable[[str], str]
 ) -> tuple[str, list[str]]:
-    """A value with what `step` makes of its groups, and the groups. The step is done again until the pattern matches,
-    which may want more than the alphabet (such as no zero in front): so whatever is encoded can be decoded."""
+    """Apply `step` to the capture groups, and return the new value and its groups.
+
+    The pattern may be stricter than the alphabet (no leading zero, for example), so repeat the step until the pattern
+    matches (cycle walking). This ensures that every encoded value can be decoded.
+    """
     for _ in range(_STEPS_MAX):
         text = step(text)
         whole, groups = templates.replaced(value, spans, text)
@@ -214,34 +224,36 @@ async def _cipher(work: _Work, name: str, alphabet: str, key: Key, text: str) ->
 
 
 def _tweak(found: Transformation, key: Key, item: Mapping[str, Any]) -> bytes:
-    given: bytes = item["tweak"] or b""
+    supplied: bytes = item["tweak"] or b""
     if found.tweak_source == INTERNAL:
-        if given:
+        if supplied:
             raise InvalidArgument("the transformation provides its own tweak: omit tweak", field="tweak")
         return key.tweak
-    needed = found.tweak_source == SUPPLIED or given
-    if needed and len(given) != TWEAK_BYTES:
+    needed = found.tweak_source == SUPPLIED or supplied
+    if needed and len(supplied) != TWEAK_BYTES:
         raise InvalidArgument(f"tweak must be {TWEAK_BYTES} bytes in base64", field="tweak")
-    return given
+    return supplied
 
 
 def _expires(ctx: HandlerContext, item: Mapping[str, Any], max_ttl: int) -> int:
-    """When a new token ends, as a Unix time; 0 for never."""
+    """Return a new token's expiration as a Unix time, or 0 if it never expires."""
     if item["ttl"] and item["expiration"]:
         raise InvalidArgument("ttl and expiration conflict: send only one of them", field="expiration")
     now = int(ctx.now.timestamp())
-    ends = _moment(item["expiration"], "expiration") if item["expiration"] else now + item["ttl"] if item["ttl"] else 0
-    if ends and ends <= now:
+    expires = (
+        _moment(item["expiration"], "expiration") if item["expiration"] else now + item["ttl"] if item["ttl"] else 0
+    )
+    if expires and expires <= now:
         raise InvalidArgument("expiration is in the past", field="expiration")
-    return min(ends or now + max_ttl, now + max_ttl) if max_ttl else ends
+    return min(expires or now + max_ttl, now + max_ttl) if max_ttl else expires
 
 
 def _moment(text: str, field: str) -> int:
     try:
-        found = datetime.fromisoformat(text)
-        if found.tzinfo is None:
+        timestamp = datetime.fromisoformat(text)
+        if timestamp.tzinfo is None:
             raise ValueError
-        return int(found.timestamp())
+        return int(timestamp.timestamp())
     except (ValueError, OverflowError):
         raise InvalidArgument(f"{field} must be a time such as 2027-01-31T00:00:00Z", field=field) from None
 
@@ -251,10 +263,10 @@ async def _validate(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def _metadata(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
-    found = await (await work.tokens(item)).find(item["value"])
-    if found is None:
+    record = await (await work.tokens(item)).find(item["value"])
+    if record is None:
         raise InvalidArgument("the token does not exist or has expired", field="value")
-    return {"metadata": found.metadata, "expiration_time": tokens.shown(found.expires)}
+    return {"metadata": record.metadata, "expiration_time": tokens.shown(record.expires)}
 
 
 async def _tokenized(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
@@ -262,19 +274,19 @@ async def _tokenized(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def _found(work: _Work, item: Mapping[str, Any]) -> tuple[Tokens, list[str]]:
-    """The tokens of a value that end when it is asked for."""
-    of = await work.tokens(item)
-    first, last, one = item["min_expiration"], item["max_expiration"], item["expiration"]
-    if bool(first) != bool(last) or (first and one):
+    """Return the token store, and the tokens of a value whose expiration matches the request."""
+    store = await work.tokens(item)
+    first, last, expiration = item["min_expiration"], item["max_expiration"], item["expiration"]
+    if bool(first) != bool(last) or (first and expiration):
         raise InvalidArgument("send expiration, or min_expiration and max_expiration", field="expiration")
-    ends = await of.of_value(item["value"])
+    expirations = await store.of_value(item["value"])
     if first:
         earliest, latest = _moment(first, "min_expiration"), _moment(last, "max_expiration")
-        ends = [end for end in ends if end and earliest <= end <= latest]
-    elif one != "any":
-        wanted = _moment(one, "expiration") if one else 0
-        ends = [end for end in ends if end == wanted]
-    return of, [of.known(item["value"], end) for end in ends]
+        expirations = [end for end in expirations if end and earliest <= end <= latest]
+    elif expiration != "any":
+        wanted = _moment(expiration, "expiration") if expiration else 0
+        expirations = [end for end in expirations if end == wanted]
+    return store, [store.known(item["value"], end) for end in expirations]
 
 
 async def _lookup(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
@@ -282,9 +294,9 @@ async def _lookup(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def _remove_by_value(work: _Work, item: Mapping[str, Any]) -> dict[str, Any]:
-    of, found = await _found(work, item)
-    for token in found:
-        await of.remove(token)
+    store, matching = await _found(work, item)
+    for token in matching:
+        await store.remove(token)
     return {}
 
 

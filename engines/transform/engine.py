@@ -1,4 +1,4 @@
-"""The transform engine's paths, with the meanings of Vault's. `coding.py` uses what is configured here."""
+"""The transform engine's paths and configuration endpoints, compatible with Vault's."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 R = TypeVar("R", bound=Record)
 
 _PAGE = 25
-"""How many tokens are forgotten in one write, and in one turn of the event loop."""
+"""How many tokens to delete in one write, without yielding to the event loop."""
 
 _FILTER = Text("A glob that selects the names to list. * matches any characters.", default="*")
 _ROLE: Mapping[str, Field] = {"transformations": Texts("The transformations that the role may use.", default=None)}
@@ -110,14 +110,13 @@ _ANY: Mapping[str, Field] = {
 
 
 class TransformEngine:
-    """Stateless: everything is in the view."""
+    """The transform secrets engine. All state is in the storage view."""
 
     type = "transform"
     help = "Format-preserving encryption, masking and tokenization."
     period_s = 60.0
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             *_folder("role", "A role: the transformations that a client may use.", _write_role, _ROLE),
             *_folder(
@@ -159,21 +158,21 @@ class TransformEngine:
         )
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Forget some tokens: of a transformation that is gone, or such as have ended."""
+        """Delete a batch of tokens that have expired or whose transformation was deleted."""
         for name in await view.list("gone", limit=1):
-            left = await view.list(f"token/{name}", limit=_PAGE)
-            for mark in left:
+            remaining = await view.list(f"token/{name}", limit=_PAGE)
+            for mark in remaining:
                 await tokens.remove(view, name, mark)
-            if not left:
+            if not remaining:
                 view.delete(f"gone/{name}")
             return True
-        found = await first_due(view, context.now.timestamp())
-        if found is None:
+        due = await first_due(view, context.now.timestamp())
+        if due is None:
             return False
-        path, _, token = found
-        ended, name = path.rpartition("/")[0], token.rpartition("/")[0]
-        for mark in await view.list(ended, limit=_PAGE):
-            view.delete(f"{ended}/{mark}")
+        path, _, token = due
+        expired, name = path.rpartition("/")[0], token.rpartition("/")[0]
+        for mark in await view.list(expired, limit=_PAGE):
+            view.delete(f"{expired}/{mark}")
             await tokens.remove(view, name, mark)
         return True
 
@@ -189,15 +188,15 @@ def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec
 
 
 def _folder(folder: str, help_: str, write: Any, members: Mapping[str, Field]) -> tuple[PathSpec, PathSpec]:
-    one = {
+    entry_operations = {
         Operation.READ: OperationSpec(_read, "Read the entry."),
         Operation.UPDATE: OperationSpec(
             write, "Create or update the entry. Omitted parameters keep their values.", members
         ),
         Operation.DELETE: OperationSpec(_delete, "Delete the entry."),
     }
-    listed = {Operation.LIST: OperationSpec(_list, "List the names.", {"filter": _FILTER})}
-    return _path(folder, help_, listed), _path(f"{folder}/{{name...}}", help_, one)
+    list_operations = {Operation.LIST: OperationSpec(_list, "List the names.", {"filter": _FILTER})}
+    return _path(folder, help_, list_operations), _path(f"{folder}/{{name...}}", help_, entry_operations)
 
 
 def _of_kind(kind: str) -> PathSpec:
@@ -235,31 +234,31 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     folder, _, name = ctx.path.partition("/")
     kind, builtin = _KINDS[folder]
-    found = builtin.get(name) or await find(view, ctx.path, kind)
-    if found is None:
+    record = builtin.get(name) or await find(view, ctx.path, kind)
+    if record is None:
         raise NotFound("no entry with this name exists")
-    shown = msgspec.structs.asdict(found)
-    del shown["format"]
-    if isinstance(found, Transformation):
-        members = {*_MEMBERS[found.type], "type"}
-        shown = {name: value for name, value in shown.items() if name in members}
-        if found.type != TOKENIZATION:
-            shown["templates"] = [shown.pop("template")]
-    return Response(data={name: list(one) if isinstance(one, tuple) else one for name, one in shown.items()})
+    response = msgspec.structs.asdict(record)
+    del response["format"]
+    if isinstance(record, Transformation):
+        members = {*_MEMBERS[record.type], "type"}
+        response = {name: value for name, value in response.items() if name in members}
+        if record.type != TOKENIZATION:
+            response["templates"] = [response.pop("template")]
+    return Response(data={name: list(item) if isinstance(item, tuple) else item for name, item in response.items()})
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     folder, _, name = ctx.path.partition("/")
     _check_name(name)
     if folder == "transformation":
-        found = await find(view, ctx.path, Transformation)
-        if found is not None and found.type != MASKING and not found.deletion_allowed:
+        transformation = await find(view, ctx.path, Transformation)
+        if transformation is not None and transformation.type != MASKING and not transformation.deletion_allowed:
             raise InvalidArgument(
                 "deleting the transformation deletes its key, so its encoded values could not be decoded: set"
                 " deletion_allowed=true first"
             )
         view.delete(f"key/{name}")
-        if found is not None and found.type == TOKENIZATION:
+        if transformation is not None and transformation.type == TOKENIZATION:
             view.put(f"gone/{name}", b"")
     view.delete(ctx.path)
     return Response()
@@ -301,7 +300,7 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
     if before is None and not sent.get("pattern"):
         raise InvalidArgument("pattern is missing", field="pattern")
     if "pattern" in sent:
-        sent["pattern"] = sent["pattern"].rstrip("\r\n")  # of the file that it comes from
+        sent["pattern"] = sent["pattern"].rstrip("\r\n")  # the pattern may have been read from a file
     after = Template(**sent) if before is None else msgspec.structs.replace(before, **sent)
     templates.check_formats(after.pattern, [after.encode_format, *after.decode_formats.values()])
     await alphabet_of(view, after.alphabet)

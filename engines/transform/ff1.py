@@ -1,6 +1,6 @@
-"""FF1, format-preserving encryption (NIST SP 800-38G): a text of some alphabet becomes another as long. Pure.
+"""FF1 format-preserving encryption (NIST SP 800-38G): the ciphertext has the plaintext's length and alphabet.
 
-Names of variables are those of the standard. How many texts there have to be at least is what its revision says.
+Variable names follow the standard. The minimum domain size follows its revision.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from holdfast.proto.errors import InvalidArgument
 
 RADIX_MAX = 2**16
 DOMAIN_MIN = 1_000_000
-"""Fewer texts than this could be tried one by one."""
+"""The minimum domain size. A smaller domain could be brute-forced."""
 
 _ROUNDS = 10
 
 
 class Ff1:
-    """A key and an alphabet, whose characters are in order and each there once."""
+    """An FF1 cipher for one key and one ordered alphabet of distinct characters."""
 
     def __init__(self, key: bytes, alphabet: str) -> None:
         self._cipher = Cipher(AES(key), ECB()).encryptor().update  # noqa: S305 - the standard builds on single blocks
@@ -27,11 +27,11 @@ class Ff1:
         self._values = {character: value for value, character in enumerate(alphabet)}
 
     def encrypt(self, text: str, tweak: bytes = b"") -> str:
-        """Another text of the same length. Raises InvalidArgument for one that is too short, or not of the alphabet."""
+        """Encrypt a string. Raise InvalidArgument if it is too short or has characters outside the alphabet."""
         return self._worked(text, tweak, range(_ROUNDS))
 
     def decrypt(self, text: str, tweak: bytes = b"") -> str:
-        """The text that was encrypted with the same tweak."""
+        """Decrypt a string that was encrypted with the same tweak."""
         return self._worked(text, tweak, range(_ROUNDS - 1, -1, -1))
 
     def _worked(self, text: str, tweak: bytes, rounds: range) -> str:
@@ -60,13 +60,13 @@ class Ff1:
         return self._text(a, u) + self._text(b_number, v)
 
     def _chained(self, state: int, data: bytes) -> int:
-        """The CBC-MAC of whole blocks, going on from those before."""
+        """Return the CBC-MAC of whole blocks, continuing from `state`."""
         for at in range(0, len(data), 16):
             state = int.from_bytes(self._cipher((state ^ int.from_bytes(data[at : at + 16])).to_bytes(16)))
         return state
 
     def _stretched(self, r: int, size: int) -> int:
-        """The first bytes of a pseudorandom text that begins with a block, as a number."""
+        """Expand the block `r` to `size` pseudorandom bytes, and return them as an integer."""
         s = r.to_bytes(16)
         for j in range(1, -(-size // 16)):
             s += self._cipher((r ^ j).to_bytes(16))
@@ -82,8 +82,8 @@ class Ff1:
         return number
 
     def _text(self, number: int, length: int) -> str:
-        found = []
+        characters = []
         for _ in range(length):
             number, value = divmod(number, len(self._alphabet))
-            found.append(self._alphabet[value])
-        return "".join(reversed(found))
+            characters.append(self._alphabet[value])
+        return "".join(reversed(characters))

@@ -1,14 +1,14 @@
-"""What a transform mount stores:
+"""The storage layout of a transform mount.
 
-alphabet/<name>          characters (`Alphabet`)
-template/<name>          which part of a value is transformed (`Template`)
-transformation/<name>    how (`Transformation`)
-key/<name>               the key of a transformation (`Key`)
-role/<name>              which transformations somebody may use (`Role`)
-token/<name>/<mark>      what a token stands for (`tokens.py`)
-value/<name>/<mark>/<token's mark>   that a value has a token
-gone/<name>              there while the tokens of a deleted transformation are removed
-due/...                  when tokens end
+alphabet/<name>          a set of characters (`Alphabet`)
+template/<name>          which parts of a value are transformed (`Template`)
+transformation/<name>    how values are encoded (`Transformation`)
+key/<name>               a transformation's key (`Key`)
+role/<name>              the transformations that a client may use (`Role`)
+token/<name>/<hash>      a token's encrypted value (`tokens.py`)
+value/<name>/<hash>/<token hash>   the index from a value to its tokens
+gone/<name>              exists while the tokens of a deleted transformation are being removed
+due/...                  the index of token expiration times
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ SUPPLIED, GENERATED, INTERNAL = "supplied", "generated", "internal"
 
 
 class Alphabet(msgspec.Struct, frozen=True, kw_only=True):
-    """Characters, each once."""
+    """An ordered set of distinct characters."""
 
     format: int = 1
     alphabet: str
 
 
 class Template(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as Vault's."""
+    """A template, with the same fields as in Vault."""
 
     format: int = 1
     type: str = "regex"
@@ -47,7 +47,7 @@ class Template(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Transformation(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as Vault's; max_ttl: in seconds."""
+    """A transformation, with the same fields as in Vault. `max_ttl` is in seconds."""
 
     format: int = 1
     type: str
@@ -62,7 +62,7 @@ class Transformation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True):
-    """tweak: of a transformation whose tweaks are internal."""
+    """A transformation's key. `tweak` is used if the tweak source is internal."""
 
     format: int = 1
     secret: bytes
@@ -73,7 +73,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """Names of transformations."""
+    """The names of the transformations that a role may use."""
 
     format: int = 1
     transformations: tuple[str, ...] = ()
@@ -94,20 +94,20 @@ TEMPLATES: Mapping[str, Template] = {
     "builtin/creditcardnumber": Template(pattern=r"(\d{4})[- ]?(\d{4})[- ]?(\d{4})[- ]?(\d{4})"),
     "builtin/socialsecuritynumber": Template(pattern=r"(\d{3})[- ]?(\d{2})[- ]?(\d{4})"),
 }
-"""What every mount has."""
+"""The built-in templates, available in every mount."""
 
 
 async def alphabet_of(view: StorageView, name: str) -> str:
-    """The characters of an alphabet. Raises InvalidArgument."""
-    found = ALPHABETS.get(name) or await find(view, f"alphabet/{name}", Alphabet)
-    if found is None:
+    """Return an alphabet's characters. Raise InvalidArgument if it does not exist."""
+    record = ALPHABETS.get(name) or await find(view, f"alphabet/{name}", Alphabet)
+    if record is None:
         raise InvalidArgument("the alphabet does not exist: create it at alphabet/<name>", field="alphabet")
-    return found.alphabet
+    return record.alphabet
 
 
 async def template_of(view: StorageView, name: str) -> Template:
-    """A template. Raises InvalidArgument."""
-    found = TEMPLATES.get(name) or await find(view, f"template/{name}", Template)
-    if found is None:
+    """Return a built-in or stored template. Raise InvalidArgument if it does not exist."""
+    template = TEMPLATES.get(name) or await find(view, f"template/{name}", Template)
+    if template is None:
         raise InvalidArgument("the template does not exist: create it at template/<name>", field="template")
-    return found
+    return template

@@ -1,6 +1,7 @@
-"""Templates: the groups of a pattern are the part of a value that is transformed, and the rest stays. Pure.
+"""Pure functions for templates: a pattern's capture groups are transformed, and the rest of a value is preserved.
 
-Patterns are those of RE2, as Vault's: what matching costs grows with the value alone, whatever the pattern."""
+As in Vault, patterns use RE2, so matching time is linear in the length of the value for any pattern.
+"""
 
 from __future__ import annotations
 
@@ -19,41 +20,41 @@ _PLACE = re.compile(r"\$(?:(\d+)|\{(\w+)\}|([A-Za-z_]\w*))")
 
 @functools.lru_cache(maxsize=256)
 def compiled(pattern: str) -> Any:
-    """A pattern with a group at least. Raises InvalidArgument."""
+    """Compile a pattern. Raise InvalidArgument if it is invalid or has no capture group."""
     options = re2.Options()
     options.log_errors = False
     options.max_mem = 1 << 20
     try:
-        found = re2.compile(pattern, options)
+        regex = re2.compile(pattern, options)
     except re2.error:
         raise InvalidArgument("pattern is not a valid RE2 regular expression", field="pattern") from None
-    if not found.groups:
+    if not regex.groups:
         raise InvalidArgument(
             "pattern has no capture group: put the parts to transform in parentheses", field="pattern"
         )
-    return found
+    return regex
 
 
 def parts(pattern: str, value: str) -> tuple[Sequence[tuple[int, int]], str]:
-    """Where the groups of a value are, and what is in them. Raises InvalidArgument for one that does not match."""
+    """Return the spans of the capture groups and their joined text. Raise InvalidArgument if there is no match."""
     match = compiled(pattern).fullmatch(value)
     if match is None:
         raise InvalidArgument("the value does not match the template", field="value")
     spans = [match.span(number) for number in range(1, compiled(pattern).groups + 1)]
-    there = [span for span in spans if span[0] >= 0]
-    if any(after[0] < before[1] for before, after in pairwise(there)):
+    matched = [span for span in spans if span[0] >= 0]
+    if any(after[0] < before[1] for before, after in pairwise(matched)):
         raise InvalidArgument("the pattern has nested capture groups: use (?: ) for the inner groups")
-    return spans, "".join(value[begin:end] for begin, end in there)
+    return spans, "".join(value[begin:end] for begin, end in matched)
 
 
 def fits(pattern: str, value: str, spans: Sequence[tuple[int, int]]) -> bool:
-    """Whether a value matches, with its groups where another one has them."""
+    """Return whether the value matches the pattern with its capture groups at `spans`."""
     match = compiled(pattern).fullmatch(value)
     return match is not None and all(match.span(number) == span for number, span in enumerate(spans, 1))
 
 
 def replaced(value: str, spans: Sequence[tuple[int, int]], text: str) -> tuple[str, list[str]]:
-    """A value with other text in its groups, as long, and the groups alone."""
+    """Replace the capture groups with `text`, which has their total length. Return the new value and its groups."""
     whole, groups, at, taken = [], [], 0, 0
     for begin, end in spans:
         if begin < 0:
@@ -66,7 +67,7 @@ def replaced(value: str, spans: Sequence[tuple[int, int]], text: str) -> tuple[s
 
 
 def formatted(pattern: str, format_: str, groups: Sequence[str]) -> str:
-    """Groups as a format has them: $1, ${1} or ${name}. Raises InvalidArgument for one that is not there."""
+    """Expand $1, ${1} and ${name} in a format. Raise InvalidArgument for an unknown group."""
     names = compiled(pattern).groupindex
 
     def group(found: re.Match[str]) -> str:
@@ -80,7 +81,7 @@ def formatted(pattern: str, format_: str, groups: Sequence[str]) -> str:
 
 
 def check_formats(pattern: str, formats: Sequence[str]) -> None:
-    """Raise InvalidArgument for a pattern that is none, or a format that names a group too many."""
+    """Raise InvalidArgument if the pattern is invalid or a format refers to an unknown group."""
     groups = [""] * compiled(pattern).groups
     for format_ in formats:
         formatted(pattern, format_, groups)

@@ -1,5 +1,6 @@
-"""Tokens that stand for values. What a token stands for is encrypted under a key that comes of the token itself: all
-that is stored gives no value to whoever lacks the token."""
+"""Tokenization. Each value is encrypted with a key derived from its token, so the stored records reveal no value
+without the token.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +26,12 @@ TOKENS_OF_VALUE_MAX = 1000
 
 
 class Token(msgspec.Struct, frozen=True, kw_only=True):
-    """expires: a Unix time; 0 for never. value: encrypted. mark: of the value, under which it is known, too."""
+    """The stored record of a token.
+
+    value: the encrypted value.
+    mark: the keyed hash of the value, under which the token is also indexed.
+    expires: a Unix time, or 0 for never.
+    """
 
     format: int = 1
     value: bytes
@@ -36,7 +42,7 @@ class Token(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True)
 class Tokens:
-    """Those of a transformation."""
+    """The token store of one transformation."""
 
     ctx: HandlerContext
     view: StorageView
@@ -45,52 +51,59 @@ class Tokens:
     key: Key
 
     async def make(self, value: str, expires: int, metadata: Mapping[str, str]) -> str:
-        """A token for a value: a new one, or where the transformation is convergent, the one that it has."""
-        known = self._mark("value", value)
+        """Create a token for a value. A convergent transformation returns the existing token, if there is one."""
+        value_hash = self._mark("value", value)
         token = self._convergent(value, expires) if self.transformation.convergent else self.ctx.random_bytes(32)
         text = _text(token)
         mark = self._mark("token", text)
-        found = await find(self.view, self._path(mark), Token) if self.transformation.convergent else None
-        if found is not None and found.metadata == metadata:
-            return text  # nothing changes, so that any node can say so
+        existing = await find(self.view, self._path(mark), Token) if self.transformation.convergent else None
+        if existing is not None and existing.metadata == metadata:
+            return text  # no write is needed, so any node can respond
         nonce = self.ctx.random_bytes(12)
-        sealed = nonce + AESGCM(self._derived("seal", text)).encrypt(nonce, value.encode(), mark.encode())
-        save(self.view, self._path(mark), Token(value=sealed, mark=known, expires=expires, metadata=dict(metadata)))
-        self.view.put(f"value/{self.name}/{known}/{mark}", str(expires).encode())
+        ciphertext = nonce + AESGCM(self._derived("seal", text)).encrypt(nonce, value.encode(), mark.encode())
+        save(
+            self.view,
+            self._path(mark),
+            Token(value=ciphertext, mark=value_hash, expires=expires, metadata=dict(metadata)),
+        )
+        self.view.put(f"value/{self.name}/{value_hash}/{mark}", str(expires).encode())
         if expires:
             self.view.put(due_at(expires, "token", f"{self.name}/{mark}"), b"1")
         return text
 
     async def find(self, token: str) -> Token | None:
-        """What is stored of a token that has not ended."""
-        found = await find(self.view, self._path(self._mark("token", token)), Token)
-        return None if found is None or self._ended(found.expires) else found
+        """Return a token's record, or None if the token does not exist or has expired."""
+        record = await find(self.view, self._path(self._mark("token", token)), Token)
+        return None if record is None or self._ended(record.expires) else record
 
     async def value(self, token: str) -> str:
-        """What a token stands for. Raises InvalidArgument."""
-        found = await self.find(token)
-        if found is None:
+        """Return a token's value. Raise InvalidArgument if the token does not exist or has expired."""
+        record = await self.find(token)
+        if record is None:
             raise InvalidArgument("the token does not exist or has expired", field="value")
         key, mark = self._derived("seal", token), self._mark("token", token)
         try:
-            return AESGCM(key).decrypt(found.value[:12], found.value[12:], mark.encode()).decode()
+            return AESGCM(key).decrypt(record.value[:12], record.value[12:], mark.encode()).decode()
         except (InvalidTag, ValueError):
             raise Corruption("a token's value cannot be decrypted: restore this node from its peers") from None
 
     async def of_value(self, value: str) -> Sequence[int]:
-        """When the tokens end that a value has; 0 for never."""
-        known = f"value/{self.name}/{self._mark('value', value)}"
-        ends = [await self.view.get(f"{known}/{one}") for one in await self.view.list(known, limit=TOKENS_OF_VALUE_MAX)]
-        return sorted({int(end) for end in ends if end is not None and not self._ended(int(end))})
+        """Return the expiration times of a value's unexpired tokens; 0 means never."""
+        folder = f"value/{self.name}/{self._mark('value', value)}"
+        expirations = [
+            await self.view.get(f"{folder}/{token_hash}")
+            for token_hash in await self.view.list(folder, limit=TOKENS_OF_VALUE_MAX)
+        ]
+        return sorted({int(end) for end in expirations if end is not None and not self._ended(int(end))})
 
     def known(self, value: str, expires: int) -> str:
-        """The token that a value has until then, by a convergent transformation. Raises InvalidArgument."""
+        """Derive the convergent token of a value and expiration. Raise InvalidArgument for other transformations."""
         if not self.transformation.convergent:
             raise InvalidArgument("only a convergent transformation can look up the tokens of a value", field="value")
         return _text(self._convergent(value, expires))
 
     async def remove(self, token: str) -> None:
-        """Forget a token, if it is there."""
+        """Delete a token, if it exists."""
         await remove(self.view, self.name, self._mark("token", token))
 
     def _ended(self, expires: int) -> bool:
@@ -110,21 +123,21 @@ class Tokens:
 
 
 async def remove(view: StorageView, name: str, mark: str) -> None:
-    """Forget what is stored of a token."""
-    found = await find(view, f"token/{name}/{mark}", Token)
-    if found is not None:
+    """Delete a token's record and its entry in the value index."""
+    record = await find(view, f"token/{name}/{mark}", Token)
+    if record is not None:
         view.delete(f"token/{name}/{mark}")
-        view.delete(f"value/{name}/{found.mark}/{mark}")
+        view.delete(f"value/{name}/{record.mark}/{mark}")
 
 
 def shown(expires: int) -> str | None:
-    """When a token ends, for people."""
+    """Format an expiration time as RFC 3339, or return None if the token never expires."""
     return datetime.fromtimestamp(expires, UTC).isoformat().replace("+00:00", "Z") if expires else None
 
 
 def _text(token: bytes) -> str:
-    number, found = int.from_bytes(token[:_TOKEN_BYTES]), []
+    number, characters = int.from_bytes(token[:_TOKEN_BYTES]), []
     for _ in range(44):  # as many digits as 32 bytes may need
         number, digit = divmod(number, len(_DIGITS))
-        found.append(_DIGITS[digit])
-    return "".join(found)
+        characters.append(_DIGITS[digit])
+    return "".join(characters)
