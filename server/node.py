@@ -22,6 +22,7 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import Kind, PeerTls
 from holdfast.cluster.raft.consensus import Consensus, Member, Role
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.heirs import check_heirs_are_current
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -247,6 +248,7 @@ class Node:
             memory=self._data_dir / "refused-credentials.json",
             event=self._auditing.event,
             trusts=self._joining.trusts,
+            check_secondaries=lambda: check_heirs_are_current(self._replication, runtime.monotonic()),
             runtime=runtime,
         )
 

@@ -49,6 +49,7 @@ class Sealing:
         memory: Path | None = None,
         event: Callable[..., None],
         trusts: Callable[[str], Awaitable[bool]],
+        check_secondaries: Callable[[], None] = lambda: None,
         runtime: Runtime,
     ) -> None:
         self._removal = RemovalGuard(seal, consensus)
@@ -97,6 +98,7 @@ class Sealing:
             seal,
             renew_wraps=self.wraps.renewed,
             unseal_members=lambda: self._giver.unseal_members(rotated=True),
+            check_secondaries=check_secondaries,
             runtime=runtime,
         )
         keys = KeyManager(

@@ -126,6 +126,11 @@ def public_key(root_key: bytes) -> bytes:
     return _private_key(root_key).public_key().public_bytes_raw()
 
 
+def is_first_root_key(root_key: bytes, secrets: Sequence[bytes]) -> bool:
+    """Return whether `root_key` is the first cluster's original one, which every earlier secondary knows."""
+    return any(hmac.compare_digest(_origin(root_key), secret) for secret in secrets)
+
+
 def link(root_key: bytes, shared_key: bytes, random_bytes: RandomBytes) -> bytes:
     """Return the link to a keyring that is wrapped under another cluster's root key."""
     return _encrypt(root_key, _LINK_FORMAT, shared_key, _LINK_PURPOSE, random_bytes)

@@ -12,7 +12,7 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal import key_policy
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.proto.errors import Conflict
+from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.storage import key_wrapping
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Precondition, Put
@@ -41,6 +41,11 @@ async def taken_over(
     has too many of them. exported_keys: see `Keyring.export_keys`."""
     key_id = key_wrapping.header_of(keyring).key_id
     keys = (shared_key, *key_wrapping.open_link(exported_keys, (shared_key,)))
+    if key_id and seal.with_root_key(lambda root_key: key_wrapping.is_first_root_key(root_key, keys)):
+        raise FailedPrecondition(
+            "this cluster was the first primary, so earlier secondaries know its root key, and it must not store the"
+            " primary's rotated keys: revoke it at the primary, empty its data folders, and enable it as a new cluster"
+        )
     if key_id:
         front = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, keys, key_id, random_bytes))
     else:

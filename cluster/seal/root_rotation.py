@@ -31,6 +31,7 @@ class RootRotation:
 
     renew_wraps: `ProviderWraps.renewed`.
     unseal_members: sends the root key to the other nodes.
+    check_secondaries: raises FailedPrecondition if the recorded secondaries may include a revoked one.
     """
 
     def __init__(
@@ -40,12 +41,14 @@ class RootRotation:
         *,
         renew_wraps: Callable[[bytes], Awaitable[Renewal]],
         unseal_members: Callable[[], Awaitable[Sequence[UnsealResult]]],
+        check_secondaries: Callable[[], None],
         runtime: Runtime,
     ) -> None:
         self._consensus = consensus
         self._seal = seal
         self._renew_wraps = renew_wraps
         self._unseal_members = unseal_members
+        self._check_secondaries = check_secondaries
         self._runtime = runtime
 
     async def check(self) -> None:
@@ -92,6 +95,7 @@ class RootRotation:
         standing = decode(record.value, ReplicationState)
         if standing.following is not None:
             raise FailedPrecondition("a secondary cannot rotate the root key: rotate it at the primary")
+        self._check_secondaries()
         sites = [site for secondary in standing.secondaries for site in (secondary.site, *secondary.heirs)]
         shared = {public_key(key) for key in self._seal.barrier.keyring.linked_keys}
         for site in sites:

@@ -14,6 +14,7 @@ from support.two_clusters import ReplicatingCluster, World, until
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.heirs import check_heirs_are_current
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.takeover import taken_over
 from holdfast.cluster.seal import rotation
@@ -188,7 +189,14 @@ class KeyedCluster(ReplicatingCluster):
             return []
 
         runtime = self.runtime("a")
-        root = RootRotation(self.raft, self.seal, renew_wraps=no_wraps, unseal_members=no_members, runtime=runtime)
+        root = RootRotation(
+            self.raft,
+            self.seal,
+            renew_wraps=no_wraps,
+            unseal_members=no_members,
+            check_secondaries=lambda: check_heirs_are_current(self.parts["a"], runtime.monotonic()),
+            runtime=runtime,
+        )
         rekey = Rekey(self.raft, self.seal, runtime=runtime, root_rotation=root)
         began = await rekey.init(shares=1, threshold=1, verify=False, recipients=None, rotate_root_key=True)
         made = await rekey.give(began.nonce, self.shares[0])

@@ -119,6 +119,39 @@ async def test_the_root_key_is_not_rotated_where_that_would_lock_out_a_secondary
 
 
 @virtual
+async def test_the_first_primary_cannot_store_rotated_keys_under_its_original_root_key() -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await paris.follow(london)
+        await paris.promote()
+        await london.catch_up(paris)
+        await revoke(paris, standing(paris).secondaries[0].id)
+        await paris.rotate_root_key()
+        stored = london.raft.state.values([KEYRING_KEY])
+        with pytest.raises(FailedPrecondition, match="earlier secondaries know its root key"):
+            await london.follow(paris)
+        assert london.raft.state.values([KEYRING_KEY]) == stored
+
+
+@virtual
+async def test_the_new_key_is_not_encrypted_to_a_cluster_that_a_disconnected_secondary_revoked() -> None:
+    async with keyed_clusters("London", "Rome", "Milan") as (london, rome, milan):
+        await rome.follow(london, Mode.PERFORMANCE)
+        await milan.follow(rome)
+        await until(lambda: standing(london).secondaries[0].heirs, "London knows Milan")
+        await london.hears_from_secondaries()
+        rome.disconnect(london)
+        await revoke(rome, "Milan")
+        await asyncio.sleep(10)
+        with pytest.raises(FailedPrecondition, match="Rome has not confirmed its own secondaries"):
+            await london.rotate_root_key()
+        rome.reconnect(london)
+        await until(lambda: not standing(london).secondaries[0].heirs, "London learns of the revocation")
+        await london.rotate_root_key()
+        with pytest.raises(Corruption):
+            milan.seal.open_keyring(london.shared_keyring)
+
+
+@virtual
 async def test_at_feature_level_1_a_revocation_warns_and_writes_no_new_format() -> None:
     async with keyed_clusters("London", "Paris") as (london, paris):
         seal = with_level(london.raft.state.values([SEAL_KEY])[0] or b"", FeatureLevel.V0_2)

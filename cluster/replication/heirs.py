@@ -1,0 +1,25 @@
+"""Checks that the primary's record of each secondary's own DR secondaries (its heirs) is current."""
+
+from __future__ import annotations
+
+from holdfast.cluster.replication.replication import Replication
+from holdfast.proto.errors import FailedPrecondition
+
+REPORT_AGE_MAX_S = 5.0
+"""A secondary reports once a second."""
+
+
+def check_heirs_are_current(replication: Replication, now_s: float) -> None:
+    """Raise FailedPrecondition unless a recent report confirms every recorded heir.
+
+    The primary learns that a secondary revoked an heir only from its reports. Without this check, a root key rotation
+    would encrypt the new key to that heir."""
+    state = replication.standings.current
+    for secondary in () if state is None else state.secondaries:
+        heard = replication.source.heard.get(secondary.id)
+        reported = () if heard is None or now_s - heard.at_s > REPORT_AGE_MAX_S else heard.report.heirs
+        if {heir.cluster_id for heir in secondary.heirs} - {heir.cluster_id for heir in reported}:
+            raise FailedPrecondition(
+                f"the secondary {secondary.id} has not confirmed its own secondaries, and may have revoked one: let it"
+                " reach this primary and retry in a few seconds, or revoke it"
+            )
