@@ -1,1 +1,1 @@
-"""Layer 4: secrets engines, one package each. They import only `holdfast.core.plugin` and the error classes."""
+"""Layer 4: secrets engines, one package each, built on the plugin API in `holdfast.core.plugin`."""
