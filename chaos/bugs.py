@@ -1,7 +1,7 @@
-"""The bugs that nodes can be given, what each breaks, and which checkers should notice: the harness's check of itself.
+"""Known bugs that the self-checks inject into nodes, and the checkers that must detect each.
 
-A node with a bug runs from a copy of the source that was patched for it (`patched_source.py`); the product has none of
-them. Every checker that a scenario relies on should be in this table at least once.
+A node with a bug runs from a patched copy of the source (`patched_source.py`); the product contains none of these bugs.
+Every checker that a scenario relies on should appear in this table at least once.
 """
 
 from __future__ import annotations
@@ -17,10 +17,12 @@ from holdfast.chaos.world import World
 
 @dataclass(frozen=True)
 class KnownBug:
-    """breaks: in words.
-    caught_by: names of checkers, of which each should say no.
-    shown_by: what must be done to the cluster, and asked of it, for the bug to show.
-    patches: what makes it.
+    """An injectable bug.
+
+    breaks: a description of the incorrect behaviour.
+    caught_by: the names of the checkers that must each report a violation.
+    shown_by: the faults and requests that expose the bug.
+    patches: the source changes that introduce the bug.
     """
 
     breaks: str
@@ -30,7 +32,7 @@ class KnownBug:
 
 
 def _serving(code: str) -> Patch:
-    """Put code before whatever request a node serves. Its names: `self`, the node, and `request`."""
+    """Return a patch that runs `code` before every request. The code can use `self` (the node) and `request`."""
     old = "        self._handle = self._core.handle\n"
     lines = "".join(f"            {line}\n" for line in code.strip().splitlines())
     return Patch(
@@ -45,7 +47,7 @@ def _serving(code: str) -> Patch:
 
 
 def _lease_clock(late_s: int) -> Patch:
-    """Have leases ended by a clock that is late."""
+    """Return a patch that sets the clock of the expiration manager back by `late_s` seconds."""
     old = "        self._consensus = consensus\n        self._barrier = barrier\n        self._revoker = "
     new = f"""        from dataclasses import replace
         right = runtime.wall_clock
@@ -56,7 +58,7 @@ def _lease_clock(late_s: int) -> Patch:
 
 BUGS: dict[str, KnownBug] = {
     "ack-before-commit": KnownBug(
-        "a write is acknowledged before it is in the log of a quorum, or of anyone",
+        "a write is acknowledged before any node has it in its log",
         ("linearizable", "nothing-lost"),
         "clients that write the same keys; at the latest when the leader is isolated or killed",
         (
@@ -92,9 +94,9 @@ BUGS: dict[str, KnownBug] = {
         ),
     ),
     "read-without-barrier": KnownBug(
-        "a read is answered from the local state, however old that is",
+        "a read is served from local state, however stale",
         ("linearizable", "nothing-stale"),
-        "reads of each node, and a follower or a deposed leader that is isolated",
+        "reads from every node while a follower or a deposed leader is isolated",
         (
             Patch(
                 "core/core.py",
@@ -115,7 +117,7 @@ BUGS: dict[str, KnownBug] = {
         (Patch("server/sealing.py", "enabled=settings.seal_on_quorum_loss,", "enabled=False,"),),
     ),
     "stale-sealed-read": KnownBug(
-        "a node that is sealed answers reads",
+        "a sealed node serves reads",
         ("nothing-from-sealed-nodes",),
         "reads of a node that was sealed after it had served; without a quorum they are stale too",
         (
@@ -172,7 +174,7 @@ BUGS: dict[str, KnownBug] = {
         ),
     ),
     "lose-audit-line": KnownBug(
-        "every seventh audit line is taken for written and is nowhere",
+        "every seventh audit entry is reported as written but dropped",
         ("everything-audited",),
         "an audit device, and a dozen requests",
         (
@@ -192,25 +194,25 @@ BUGS: dict[str, KnownBug] = {
         ),
     ),
     "ignore-full-disk": KnownBug(
-        "writes are taken though no node has room above its reserve",
+        "writes are accepted although free disk space is below the reserve on every node",
         ("refuses-writes",),
         "writes while the disks of all nodes are nearly full",
         (Patch("server/node.py", "check_room=self._disk.check,", "check_room=lambda: None,"),),
     ),
     "outlive-lease": KnownBug(
-        "leases are ended an hour too late",
+        "leases expire an hour too late",
         ("leases-keep-time",),
-        "a lease of some seconds, looked at after its end",
+        "a lease of a few seconds, probed after it expires",
         (_lease_clock(3600),),
     ),
     "lose-lease": KnownBug(
-        "leases are ended an hour too early",
+        "leases expire an hour too early",
         ("leases-keep-time",),
-        "a lease of less than an hour, looked at before its end; a new leader ends none for 15 s",
+        "a lease of less than an hour, probed before it expires; a new leader expires none for 15 s",
         (_lease_clock(-3600),),
     ),
     "plaintext-on-disk": KnownBug(
-        "what is written is traced, readable, in the data folder",
+        "written data is traced in plaintext to the data directory",
         ("nothing-readable",),
         "a write with a marker in it",
         (
@@ -224,7 +226,7 @@ if request.operation.writes:
         ),
     ),
     "plaintext-on-wire": KnownBug(
-        "what is written is sent to another member without TLS",
+        "written data is sent to another member without TLS",
         ("nothing-readable",),
         "a write with a marker in it, where the wire is captured",
         (
@@ -282,9 +284,9 @@ if "/login/" in request.path:
         ),
     ),
     "end-unexpectedly": KnownBug(
-        "the process ends by itself after 200 requests, with exit code 99",
+        "the process exits with code 99 after 200 requests",
         ("no-unexpected-end",),
-        "some hundred requests",
+        "a few hundred requests",
         (
             _serving(
                 """
@@ -297,9 +299,9 @@ if self._served > 200:
         ),
     ),
     "forget-unsent": KnownBug(
-        "a cluster that another one has replaced forgets the writes that it had not sent",
+        "a replaced primary forgets the writes that it had not replicated",
         ("copied-is-kept",),
-        "a promotion while the clusters are apart and the old one takes writes",
+        "a promotion while the clusters are partitioned and the old primary accepts writes",
         (
             Patch(
                 "cluster/replication/transitions.py",
@@ -309,9 +311,9 @@ if self._served > 200:
         ),
     ),
     "wrong-digest": KnownBug(
-        "a node tells of a state that is not its replica's",
+        "a node reports an incorrect state digest",
         ("replicas-agree",),
-        "given to a part of the nodes only",
+        "injected into only some of the nodes",
         (
             Patch(
                 "gateways/grpc/replica_service.py",
@@ -324,7 +326,7 @@ if self._served > 200:
 
 
 def give_bug(name: str, *node_ids: str) -> Callable[[World], None]:
-    """For a scenario's `setup`: give these nodes, or all, a bug."""
+    """Return a setup step that injects a bug into the given nodes (default: all)."""
     if name not in BUGS:
         raise KeyError(f"there is no bug {name}; there are {', '.join(BUGS)}")
 

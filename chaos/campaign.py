@@ -1,6 +1,6 @@
-"""Several runs after and beside each other: each in a process of its own, one failure never keeping the others from it.
+"""Runs several scenarios, sequentially or concurrently, each in its own process so that failures are independent.
 
-What there was of it, and on which machine, is left in `campaign.json` beside the folders of the runs.
+`campaign.json`, next to the report folders, records the runs and the machine.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ from holdfast.client.parent_watch import kill_on_exit
 
 FILE = "campaign.json"
 OUTPUT = "run.log"
-"""What a run said, in its folder, when it ran beside others."""
+"""The file in a report folder that holds the output of a concurrent run."""
 
 ALONE = "alone"
-"""The tag of a scenario beside which nothing else may run."""
+"""The tag of a scenario that must not run concurrently with any other."""
 
 BEYOND_S = 420.0
-"""How much longer than its timeline a run may take, in real seconds, before it is ended: for all before and after."""
+"""The real seconds that a run may take beyond its timeline, for setup and teardown, before it is terminated."""
 
 END_S = 90.0
-"""How long a run that was asked to end may take for it, in seconds, before it is killed."""
+"""The seconds that a run has to exit after a termination signal before it is killed."""
 
 _POLL_S = 0.1
 
@@ -47,7 +47,7 @@ Say = Callable[[str], object]
 
 
 class Campaign(msgspec.Struct, frozen=True, kw_only=True):
-    """What a set of runs was: the form of campaign.json. began: ISO 8601. folders: of the runs, beside this file."""
+    """The schema of campaign.json. began: ISO 8601. folders: the report folders, next to that file."""
 
     command: str
     seed: int
@@ -60,7 +60,7 @@ class Campaign(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def machine() -> str:
-    """The machine in words."""
+    """Describe the CPU, memory, operating system and Python version of this machine."""
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
     cores = len(os.sched_getaffinity(0))
     return (
@@ -78,7 +78,7 @@ def _processor() -> str:
 
 
 def commit() -> str:
-    """The commit of the source that runs, and whether it was changed; "unknown" outside a repository."""
+    """Return the current commit, noting uncommitted changes, or "unknown" outside a repository."""
     where = Path(__file__).resolve().parent
     try:
         name = subprocess.run(["git", "rev-parse", "HEAD"], cwd=where, capture_output=True, text=True, check=True)
@@ -96,7 +96,7 @@ def commit() -> str:
 
 @dataclasses.dataclass(frozen=True)
 class Job:
-    """A run that is to take place. host: its name, or auto."""
+    """A scheduled run. host: a host name, or "auto"."""
 
     scenario: Scenario
     settings: Settings
@@ -104,7 +104,7 @@ class Job:
 
     @property
     def limit_s(self) -> float:
-        """How long it may take, in real seconds."""
+        """The time limit of the run, in real seconds."""
         minutes, scale = self.settings.minutes, self.settings.time_scale or self.scenario.time_scale
         return BEYOND_S + (minutes * 60 if minutes else self.scenario.duration_s / scale)
 
@@ -119,17 +119,17 @@ class _Running:
     told: bool = False
 
     def hurry(self, number: int) -> None:
-        """Ask it to end, and the second time, when it did not, kill it."""
+        """Send the signal on the first call, and SIGKILL on later calls."""
         self.send(signal.SIGKILL if self.told else number)
         self.told, self.end_s = True, time.monotonic() + END_S
 
     def send(self, number: int) -> None:
-        """Signal the run; nothing happens to one that has ended."""
+        """Signal the run's process, unless it has exited."""
         self.process.send_signal(number)
 
 
 class Runs:
-    """Starts runs, `at_once` of them beside each other, and collects their outcomes. signal: what asked for the end."""
+    """Starts up to `at_once` concurrent runs and collects their outcomes. signal: the signal received, or 0."""
 
     def __init__(self, say: Say, at_once: int = 1) -> None:
         self._say = say
@@ -139,7 +139,7 @@ class Runs:
         self.signal = 0
 
     def go(self, jobs: Sequence[Job]) -> list[Outcome]:
-        """Run them all, the longest first; their outcomes in the order of `jobs`. After a signal nothing is begun."""
+        """Run the jobs and return their outcomes in the order of `jobs`. No job starts after a signal."""
         waiting = deque(order(jobs) if self._at_once > 1 else jobs)
         with self._signals():
             while waiting or self._running:
@@ -163,23 +163,23 @@ class Runs:
             host, reason = "", "it needs an older installation to start from: use --from"
         if not host:
             self._say(f"NOT RUN: {reason}")
-            made = not_run(scenario, settings, reason)
-            report.write(made, [], settings.folder)
-            self._made[str(settings.folder)] = made
+            skipped = not_run(scenario, settings, reason)
+            report.write(skipped, [], settings.folder)
+            self._made[str(settings.folder)] = skipped
             return
         argv = command(scenario.name, settings, host)
         if self._at_once > 1:
-            with (settings.folder / OUTPUT).open("wb") as said:
-                process = subprocess.Popen(argv, stdout=said, stderr=subprocess.STDOUT, start_new_session=True)
+            with (settings.folder / OUTPUT).open("wb") as log_file:
+                process = subprocess.Popen(argv, stdout=log_file, stderr=subprocess.STDOUT, start_new_session=True)
         else:
             process = subprocess.Popen(argv, start_new_session=True)
         kill_on_exit(process.pid)
         self._running.append(_Running(job, host, process, time.monotonic() + job.limit_s))
-        if self.signal:  # it came while the process was being started
+        if self.signal:  # the signal arrived while the process was starting
             process.send_signal(self.signal)
 
     def _look(self) -> None:
-        """Wait a moment, and take what has ended."""
+        """Wait one polling interval, collect finished runs and terminate overdue runs."""
         time.sleep(_POLL_S)
         for running in list(self._running):
             status = running.process.poll()
@@ -197,22 +197,26 @@ class Runs:
         shutil.rmtree(settings.folder / "hosts", ignore_errors=True)
         late = [f"it timed out after {running.job.limit_s:.0f} s and was terminated"] if running.late else []
         try:
-            made = outcome.read(settings.folder)
+            run_outcome = outcome.read(settings.folder)
         except outcome.NoReport:
-            made = not_run(scenario, settings, f"the run's process exited with status {status} and left no verdict")
-            made = msgspec.structs.replace(made, result=Result.FAIL, host=running.host)
-            report.write(made, [], settings.folder)
+            run_outcome = not_run(
+                scenario, settings, f"the run's process exited with status {status} and left no verdict"
+            )
+            run_outcome = msgspec.structs.replace(run_outcome, result=Result.FAIL, host=running.host)
+            report.write(run_outcome, [], settings.folder)
         if late:
-            made = msgspec.structs.replace(made, result=Result.FAIL, problems=[*late, *made.problems])
-        outcome.write(made, settings.folder)
-        self._made[str(settings.folder)] = made
-        self._say(f"{scenario.name}: {made.result}")
-        for line in report.why(made):
+            run_outcome = msgspec.structs.replace(
+                run_outcome, result=Result.FAIL, problems=[*late, *run_outcome.problems]
+            )
+        outcome.write(run_outcome, settings.folder)
+        self._made[str(settings.folder)] = run_outcome
+        self._say(f"{scenario.name}: {run_outcome.result}")
+        for line in report.why(run_outcome):
             self._say(f"  {line}")
 
     @contextmanager
     def _signals(self) -> Iterator[None]:
-        """Pass the signals on that ask for the end."""
+        """Forward termination signals to the running jobs."""
 
         def passed_on(number: int, _frame: object) -> None:
             self.signal = number
@@ -229,7 +233,7 @@ class Runs:
 
 
 def where(scenario: Scenario, wanted: str = "auto") -> tuple[str, str]:
-    """(host, "") or ("", why it cannot be run here, and which faults could not be injected)."""
+    """Return (host, ""), or ("", reason) with the faults that this machine cannot inject."""
     host, reason = selection.choose(scenario.all_needs, wanted)
     if not host:
         faults = {step.fault.name: step.fault.needs for step in scenario.timeline}
@@ -239,12 +243,12 @@ def where(scenario: Scenario, wanted: str = "auto") -> tuple[str, str]:
 
 
 def order(jobs: Sequence[Job]) -> list[Job]:
-    """In which they begin, so that all have ended soon: the longest first, those that run alone at the end."""
+    """Sort jobs to minimize the total time: the longest first, and exclusive jobs last."""
     return sorted(jobs, key=lambda job: (ALONE in job.scenario.tags, -job.limit_s))
 
 
 def command(name: str, settings: Settings, host: str) -> list[str]:
-    """How the process of a run is started, enclosed where its host needs that."""
+    """Return the command line of a run's process, sandboxed if its host requires that."""
     argv = [sys.executable, "-m", "holdfast.chaos.run_process", name, "--host", host]
     for field in dataclasses.fields(settings):
         value = getattr(settings, field.name)
@@ -257,17 +261,17 @@ def command(name: str, settings: Settings, host: str) -> list[str]:
 
 
 def now() -> str:
-    """The time of the day, for people."""
+    """Return the current UTC time in ISO 8601 format."""
     return datetime.now(UTC).isoformat(timespec="seconds")
 
 
 def write(campaign: Campaign, folder: Path) -> None:
-    """Leave campaign.json in the folder."""
+    """Write campaign.json to the folder."""
     (folder / FILE).write_bytes(msgspec.json.format(msgspec.json.encode(campaign), indent=2) + b"\n")
 
 
 def read(folder: Path) -> tuple[Campaign, list[Outcome]]:
-    """A campaign and the outcomes of its runs. Raises NoReport."""
+    """Read a campaign and the outcomes of its runs. Raises NoReport."""
     try:
         campaign = msgspec.json.decode((folder / FILE).read_bytes(), type=Campaign)
     except FileNotFoundError as problem:

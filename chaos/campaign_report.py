@@ -1,4 +1,4 @@
-"""The page over a campaign, as `RESULTS.md` is: what was run, where, and what came of it. No hand types in it."""
+"""Generates the results page of a campaign, such as `RESULTS.md`: what ran, on which machine, and the verdicts."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from holdfast.chaos.outcome import Outcome, Result
 
 
 def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
-    """The Markdown page."""
-    scenarios = [one for one in outcomes if not one.caught_by]
-    checks = [one for one in outcomes if one.caught_by]
+    """Render the page as Markdown."""
+    scenarios = [outcome for outcome in outcomes if not outcome.caught_by]
+    checks = [outcome for outcome in outcomes if outcome.caught_by]
     parts = [
         "# Results of the chaos harness",
         f"Written by `holdfast-chaos results` from the reports of one run: `{campaign.command}`.",
@@ -38,23 +38,23 @@ def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
             "## Self-checks\nNodes with a known bug; each passes when every checker that must notice said no.\n\n"
             + noticed(checks)
         )
-    failed = [one for one in outcomes if one.result is not Result.PASS]
+    failed = [outcome for outcome in outcomes if outcome.result is not Result.PASS]
     if failed:
-        lines = [f"- {one.scenario}: {reason}" for one in failed for reason in report.why(one)]
+        lines = [f"- {outcome.scenario}: {reason}" for outcome in failed for reason in report.why(outcome)]
         parts.append("## What did not pass, and why\n" + "\n".join(line.replace("\n", " ") for line in lines))
     return "\n\n".join(parts) + "\n"
 
 
 def counted(outcomes: Sequence[Outcome]) -> str:
-    """How many runs came to what."""
-    counts = Counter(one.result for one in outcomes)
+    """Summarize the number of runs per result."""
+    counts = Counter(outcome.result for outcome in outcomes)
     return ", ".join(f"{counts[result]} {result}" for result in Result if counts[result]) or "nothing was run"
 
 
 def noticed(checks: Sequence[Outcome]) -> str:
-    """One row a self-check, in Markdown with the columns aligned."""
+    """Render an aligned Markdown table with one row per self-check."""
     rows = [["self-check", "must say no", "said no", "verdict"]]
-    for one in checks:
-        said = [judgement.checker for judgement in one.judgements if judgement.ok is False]
-        rows.append([one.scenario, ", ".join(one.caught_by), ", ".join(said) or "-", str(one.result)])
+    for check in checks:
+        detected_by = [judgement.checker for judgement in check.judgements if judgement.ok is False]
+        rows.append([check.scenario, ", ".join(check.caught_by), ", ".join(detected_by) or "-", str(check.result)])
     return report.aligned(rows)

@@ -1,4 +1,4 @@
-"""Which scenarios there are: those of the files in `scenarios/`, and the self-checks with their controls."""
+"""The registry of scenarios: those defined in `scenarios/`, the self-checks and their controls."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _OF_FILES: dict[str, Scenario] = {
 
 
 def names() -> list[str]:
-    """The names of all scenarios: those of files, then the self-checks. Controls are run when they are named."""
+    """Return the names of the scenarios, then of the self-checks. Controls are omitted: they run only when named."""
     return [*sorted(_OF_FILES), *sorted(SELF_CHECKS)]
 
 
 def load(name: str) -> Scenario:
-    """The scenario of this name. Raises ScenarioError."""
+    """Return the scenario with this name. Raises ScenarioError."""
     scenario = _OF_FILES.get(name) or SELF_CHECKS.get(name) or CONTROLS.get(name)
     if scenario is None:
         raise ScenarioError(f"there is no scenario {name!r}; `holdfast-chaos list` shows them")

@@ -110,17 +110,19 @@ def run(
         scenarios = _wanted(names, tag, everything=everything, upgrades=python is not None)
     except (NoInstallation, ScenarioError) as problem:
         raise click.ClickException(str(problem)) from problem
-    chosen = secrets.randbelow(SEEDS) if seed is None else seed
-    made = [
+    run_seed = secrets.randbelow(SEEDS) if seed is None else seed
+    planned = [
         Job(
             scenario,
-            Settings(chosen, _folder(out, scenario.name, chosen), nodes, minutes, time_scale, keep, python),
+            Settings(run_seed, _folder(out, scenario.name, run_seed), nodes, minutes, time_scale, keep, python),
             host,
         )
         for scenario in scenarios
     ]
     command = typed(sys.argv[1:], former)
-    _run(made, seed=chosen, at_once=jobs, out=out, command=command if everything or tag or len(made) > 1 else "")
+    _run(
+        planned, seed=run_seed, at_once=jobs, out=out, command=command if everything or tag or len(planned) > 1 else ""
+    )
 
 
 @main.command("self-check")
@@ -141,10 +143,10 @@ def self_check(bugs: Sequence[str], control: bool, seed: int | None, jobs: int, 
     """
     if unknown := sorted(set(bugs) - set(BUGS)):
         raise click.ClickException(f"there is no bug {', '.join(unknown)}; there are {', '.join(BUGS)}")
-    chosen = secrets.randbelow(SEEDS) if seed is None else seed
+    run_seed = secrets.randbelow(SEEDS) if seed is None else seed
     names = [(CONTROL if control else SELF_CHECK) + bug for bug in bugs or BUGS]
-    made = [Job(catalogue.load(name), Settings(chosen, _folder(out, name, chosen))) for name in names]
-    _run(made, seed=chosen, at_once=jobs, out=out, command=typed(sys.argv[1:]) if len(made) > 1 else "")
+    planned = [Job(catalogue.load(name), Settings(run_seed, _folder(out, name, run_seed))) for name in names]
+    _run(planned, seed=run_seed, at_once=jobs, out=out, command=typed(sys.argv[1:]) if len(planned) > 1 else "")
 
 
 @main.command()
@@ -176,11 +178,11 @@ def show(folders: Sequence[Path]) -> None:
     Example: holdfast-chaos report chaos-reports/*
     """
     try:
-        made = [outcome.read(folder) for folder in folders]
+        outcomes = [outcome.read(folder) for folder in folders]
     except outcome.NoReport as problem:
         raise click.ClickException(str(problem)) from problem
-    click.echo(report.table(made))
-    sys.exit(_exit_code(made))
+    click.echo(report.table(outcomes))
+    sys.exit(_exit_code(outcomes))
 
 
 @main.command("results")
@@ -229,13 +231,18 @@ def export(folder: Path, form: Literal["jepsen", "porcupine"], out: Path | None)
 
 
 def _wanted(names: Sequence[str], tag: str | None, *, everything: bool, upgrades: bool) -> list[Scenario]:
-    """upgrades: whether there is an older installation. Where there is none, scenarios that need one are run only when
-    they are named, and are NOT RUN then."""
+    """Select the scenarios to run.
+
+    upgrades: whether an older installation was given. Without one, a scenario that needs it is selected only if it is
+        named explicitly, and is then reported as NOT RUN.
+    """
     chosen = list(names)
     if everything or tag:
-        there = [one for one in map(catalogue.load, catalogue.names()) if not tag or tag in one.tags]
-        chosen += [one.name for one in there if upgrades or not one.upgrades]
-        if left_out := [one.name for one in there if one.upgrades and not upgrades and one.name not in names]:
+        matching = [scenario for scenario in map(catalogue.load, catalogue.names()) if not tag or tag in scenario.tags]
+        chosen += [scenario.name for scenario in matching if upgrades or not scenario.upgrades]
+        if left_out := [
+            scenario.name for scenario in matching if scenario.upgrades and not upgrades and scenario.name not in names
+        ]:
             click.echo(f"skipped because no older installation was given (--from): {', '.join(left_out)}")
     if not chosen:
         raise ScenarioError("name a scenario, or --all, or --tag; `holdfast-chaos list` shows them")
@@ -243,7 +250,7 @@ def _wanted(names: Sequence[str], tag: str | None, *, everything: bool, upgrades
 
 
 def _folder(out: Path, name: str, seed: int) -> Path:
-    """A folder that does not exist yet."""
+    """Create a new report folder, with a numeric suffix if the name is taken."""
     out.mkdir(parents=True, exist_ok=True)
     folder, number = out / f"{name}-{seed}", 1
     while True:
@@ -257,17 +264,17 @@ def _folder(out: Path, name: str, seed: int) -> Path:
 
 
 def typed(arguments: Sequence[str], former: Path | None = None) -> str:
-    """The command as it was typed. Where this machine has an older installation is nobody's business: OLD."""
+    """Return the command line, with the local path of the older installation replaced by OLD."""
     command = shlex.join(["holdfast-chaos", *arguments])
     return command if former is None else command.replace(shlex.quote(str(former)), "OLD")
 
 
 def _run(jobs: Sequence[Job], *, seed: int, at_once: int, out: Path, command: str = "") -> None:
-    """Run them, leave what belongs to all of them, and end with the exit code. command: of runs made together."""
+    """Run the jobs, print a summary and exit. If `command` is given, also record the runs as a campaign."""
     began, start_s = campaign.now(), time.monotonic()
     runs = Runs(click.echo, at_once)
     try:
-        made = runs.go(jobs)
+        outcomes = runs.go(jobs)
     except HostError as problem:
         raise click.ClickException(str(problem)) from problem
     if command:
@@ -286,15 +293,15 @@ def _run(jobs: Sequence[Job], *, seed: int, at_once: int, out: Path, command: st
             ),
             out,
         )
-    click.echo(report.table(made))
-    click.echo(campaign_report.counted(made))
-    sys.exit(128 + runs.signal if runs.signal else _exit_code(made))
+    click.echo(report.table(outcomes))
+    click.echo(campaign_report.counted(outcomes))
+    sys.exit(128 + runs.signal if runs.signal else _exit_code(outcomes))
 
 
 def _exit_code(made: Sequence[Outcome]) -> int:
-    if any(one.result in (Result.FAIL, Result.UNDECIDED) for one in made):
+    if any(run_outcome.result in (Result.FAIL, Result.UNDECIDED) for run_outcome in made):
         return FAILED
-    return NOT_STARTED if any(one.result is Result.NOT_RUN for one in made) else PASSED
+    return NOT_STARTED if any(run_outcome.result is Result.NOT_RUN for run_outcome in made) else PASSED
 
 
 if __name__ == "__main__":

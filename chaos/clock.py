@@ -1,4 +1,4 @@
-"""The harness's own clock. Faults on clocks reach the nodes only, never this one."""
+"""The harness's clock. Clock faults affect only the nodes, never this clock."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import time
 
 
 class Clock:
-    """Reads time and waits. A test gives the parts that need time another object with these methods."""
+    """Reads the time and sleeps. Tests substitute a fake with the same methods."""
 
     def now_ns(self) -> int:
-        """Monotonic time, in nanoseconds."""
+        """Return the monotonic time in nanoseconds."""
         return time.monotonic_ns()
 
     def wall_s(self) -> float:
-        """Seconds since 1970, to put a history beside the nodes' logs."""
+        """Return the Unix time in seconds, for correlating a history with the nodes' logs."""
         return time.time()  # noqa: TID251  this is the driver
 
     def sleep(self, seconds: float) -> None:
-        """Wait."""
+        """Sleep; a negative duration counts as zero."""
         time.sleep(max(0.0, seconds))

@@ -1,6 +1,6 @@
-"""The nodes under test: placed in a host, started, killed, paused, wiped, unsealed; each by its own process.
+"""Manages the processes of the nodes under test: placement on a host, start, kill, pause, wipe and unseal.
 
-How a node is configured and started is `holdfast.client.local`'s knowledge.
+`holdfast.client.local` defines how a node is configured and started.
 """
 
 from __future__ import annotations
@@ -25,21 +25,23 @@ from holdfast.client.local_node import LocalNode, daemon_command
 from holdfast.client.operator_results import Leader
 
 PROBE_TIMEOUT_S = 1.0
-"""How long a node may take to say whether it leads, in seconds."""
+"""The timeout of a status request to a node, in seconds."""
 
 START_TIMEOUT_S = 45.0
 
 Noted = Callable[[str, str, Mapping[str, Any]], object]
-"""Called with what happens to nodes: (node id, what, details)."""
+"""A callback for node lifecycle events: (node id, event, details)."""
 
 
 class ClusterError(Exception):
-    """A node could not be started, unsealed or reached; the message says which and what its log ends with."""
+    """A node could not be started, unsealed or reached. The message names the node and quotes the end of its log."""
 
 
 class ChaosCluster:
-    """Nodes NAME-1 to NAME-N in one folder. See `world.Cluster` for what its methods promise. guest: another cluster
-    has opened the host, and closes it."""
+    """Nodes NAME-1 to NAME-N in one folder. Implements `world.Cluster`.
+
+    guest: the host belongs to another cluster, which opens and closes it.
+    """
 
     def __init__(
         self,
@@ -84,7 +86,7 @@ class ChaosCluster:
         return self._local.certs_dir
 
     def client(self, *node_ids: str, token: str | None = None, timeout_s: float = 5.0, **settings: Any) -> Client:
-        """A client for these nodes, by default all, with the root token unless another is given. Close it."""
+        """Return a client for the given nodes (default: all), with the root token by default. The caller closes it."""
         nodes = [self.nodes[node_id] for node_id in node_ids or self.nodes]
         return Client(
             ClientConfig(
@@ -97,13 +99,13 @@ class ChaosCluster:
         )
 
     def leader(self) -> str | None:
-        """The id of the node that says it leads, in the highest term; None when none does."""
-        answers = self.ask_all(lambda client: client.sys.leader())
-        leading = [(answer.term, node_id) for node_id, answer in answers.items() if answer.is_self]
+        """Return the id of the node that reports itself as leader in the highest term, or None."""
+        responses = self.ask_all(lambda client: client.sys.leader())
+        leading = [(response.term, node_id) for node_id, response in responses.items() if response.is_self]
         return max(leading)[1] if leading else None
 
     def ask_all(self, question: Callable[[Client], Any]) -> dict[str, Any]:
-        """Ask every running node at the same time; the answers of those that answered."""
+        """Query all running nodes concurrently and return the successful responses by node id."""
         running = [node_id for node_id, node in self.nodes.items() if node.running]
         answers: dict[str, Any] = {}
 
@@ -116,22 +118,22 @@ class ChaosCluster:
         return answers
 
     def probe(self, node_id: str) -> Client:
-        """A client for this node alone that asks once and does not wait long. It is kept, so do not close it."""
+        """Return a cached client for one node, with a short timeout and no retries. Do not close it."""
         with self._lock:
             if node_id not in self._probes:
                 self._probes[node_id] = self.client(node_id, timeout_s=PROBE_TIMEOUT_S, max_retries=0)
             return self._probes[node_id]
 
     def start(self, node_id: str) -> None:
-        """Start the process; returns once its client port accepts. Raises ClusterError."""
+        """Start the process and wait until its API port accepts connections. Raises ClusterError."""
         self.launch(node_id)
         self.wait_listening([node_id])
 
     def launch(self, node_id: str) -> None:
-        """Start the process; returns at once."""
+        """Start the process without waiting for it."""
         node = self.nodes[node_id]
         self._reap(node_id)
-        with self._lock:  # or the end of the process before this one would be taken for this one's
+        with self._lock:  # otherwise the previous process's exit could be attributed to this one
             self._expected_end.discard(node_id)
             node.start()
         if node.process is not None:
@@ -139,14 +141,14 @@ class ChaosCluster:
         self.noted(node_id, "started", {})
 
     def wait_listening(self, node_ids: Sequence[str]) -> None:
-        """Wait until client ports accept. Raises ClusterError."""
+        """Wait until the nodes' API ports accept connections. Raises ClusterError."""
         try:
             LocalCluster(self._local.directory, [self.nodes[n] for n in node_ids]).wait_listening(START_TIMEOUT_S)
         except Exception as problem:
             raise ClusterError(str(problem)) from problem
 
     def stop(self, node_id: str) -> None:
-        """SIGTERM and wait for the graceful end."""
+        """Send SIGTERM and wait for a graceful shutdown."""
         node = self.nodes[node_id]
         self._reap(node_id)
         self._expected_end.add(node_id)
@@ -155,7 +157,7 @@ class ChaosCluster:
         self.noted(node_id, "stopped", {})
 
     def kill(self, *node_ids: str) -> None:
-        """kill -9, all in the same moment, and wait until the processes are gone."""
+        """Send SIGKILL to all given nodes together and wait until they exit."""
         for node_id in node_ids:
             self._reap(node_id)
             self._expected_end.add(node_id)
@@ -166,12 +168,12 @@ class ChaosCluster:
             self.noted(node_id, "killed", {})
 
     def pause(self, node_id: str) -> None:
-        """SIGSTOP."""
+        """Send SIGSTOP."""
         self.nodes[node_id].signal(signal.SIGSTOP)
         self.noted(node_id, "paused", {})
 
     def resume(self, node_id: str) -> None:
-        """SIGCONT."""
+        """Send SIGCONT."""
         self.nodes[node_id].signal(signal.SIGCONT)
         self.noted(node_id, "resumed", {})
 
@@ -184,32 +186,32 @@ class ChaosCluster:
         self.noted(node_id, "wiped", {})
 
     def initialize(self, shares: int, threshold: int) -> None:
-        """Make the cluster's keys, as soon as there is a leader."""
-        made = self._local.initialize(shares=shares, threshold=threshold)
-        self.shares, self.token = made.shares, made.root_token
+        """Initialize the cluster as soon as it has a leader."""
+        keys = self._local.initialize(shares=shares, threshold=threshold)
+        self.shares, self.token = keys.shares, keys.root_token
         for client in self._probes.values():
             client.close()
         self._probes.clear()
 
     def unseal(self, node_id: str) -> None:
-        """Give the node as many shares as it needs; does nothing to one that is unsealed. Raises ClusterError."""
+        """Submit key shares until the node is unsealed, if it is sealed. Raises ClusterError."""
         try:
             self._local.unseal(self.nodes[node_id], self.shares)
         except errors.HoldfastError as problem:
             raise ClusterError(f"{node_id} could not be unsealed: {problem}") from problem
 
     def add(self, node_id: str) -> None:
-        """Make and start another node, which waits to be joined."""
+        """Create and start an additional node, which waits to be joined."""
         self._host.add(node_id)
         node = self._place(self._local.directory, node_id)
         self._local.add_node_files(node, founding=False)
         self._merge(node)
-        self.nodes = {**self.nodes, node_id: node}  # others may be looking through the old one
+        self.nodes = {**self.nodes, node_id: node}  # other threads may be iterating over the old dict
         self._local.nodes.append(node)
         self.start(node_id)
 
     def clone(self, node_id: str) -> str:
-        """A second copy of a node that does not run; its id here. It takes itself for the node."""
+        """Copy a stopped node, including its identity, and return the id under which the harness tracks the copy."""
         copy_id = f"{node_id}-copy"
         self._host.add(copy_id)
         node, copy = self.nodes[node_id], self._place(self._local.directory, copy_id)
@@ -233,39 +235,39 @@ class ChaosCluster:
         return copy_id
 
     def machine(self, name: str) -> tuple[str, ...]:
-        """A place where no node runs; what to put in front of a command to run it there."""
+        """Add a network endpoint without a node, and return the command prefix that runs a program there."""
         self._host.add(name)
         return tuple(self._host.command(name))
 
     def beside(self, name: str, count: int) -> ChaosCluster:
-        """Another cluster in the same network, which serves. Raises ClusterError."""
+        """Start a second cluster in the same network and wait until it serves requests. Raises ClusterError."""
         folder = self._local.directory / name
         folder.mkdir(mode=0o700)
-        made = ChaosCluster(folder, self._host, count, self._config, name=name, guest=True)
-        self._beside.append(made)
-        made.noted = self.noted
-        for node_id in made.nodes:
-            made.launch(node_id)
-        made.wait_listening(list(made.nodes))
-        made.initialize(shares=1, threshold=1)
-        for node_id in made.nodes:
-            made.unseal(node_id)
-        wait_serving(made, START_TIMEOUT_S)
-        return made
+        cluster = ChaosCluster(folder, self._host, count, self._config, name=name, guest=True)
+        self._beside.append(cluster)
+        cluster.noted = self.noted
+        for node_id in cluster.nodes:
+            cluster.launch(node_id)
+        cluster.wait_listening(list(cluster.nodes))
+        cluster.initialize(shares=1, threshold=1)
+        for node_id in cluster.nodes:
+            cluster.unseal(node_id)
+        wait_serving(cluster, START_TIMEOUT_S)
+        return cluster
 
     def forget(self, node_id: str) -> None:
-        """Stop a node and count it no more among the nodes; what it left is kept."""
+        """Stop a node and stop tracking it. Its files remain."""
         self.stop(node_id)
         self.nodes = {other: node for other, node in self.nodes.items() if other != node_id}
 
     def unexpected_ends(self) -> Iterator[tuple[str, int]]:
-        """(node id, exit code) of nodes whose process ended without being asked, each once."""
+        """Yield (node id, exit code) once for each unexpected process exit."""
         for node_id in list(self.nodes):
             if (code := self._reap(node_id)) is not None:
                 yield node_id, code
 
     def close(self) -> None:
-        """End every node, and the host's part."""
+        """Stop every node and close the host."""
         for other in self._beside:
             other.close()
         for client in self._probes.values():
@@ -280,7 +282,7 @@ class ChaosCluster:
             self._host.close()
 
     def _reap(self, node_id: str) -> int | None:
-        """The exit code, where the process ended and nobody had asked; each end is reported once."""
+        """Return the exit code if the process exited unexpectedly. Each exit is reported once."""
         node = self.nodes[node_id]
         with self._lock:
             if node.process is None or node_id in self._expected_end or (code := node.process.poll()) is None:
@@ -311,7 +313,7 @@ class ChaosCluster:
 
 
 def merged(base: Mapping[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
-    """`base` with `extra` laid over it, mapping by mapping."""
+    """Return `base` with `extra` merged into it recursively."""
     result = dict(base)
     for key, value in extra.items():
         old = result.get(key)
@@ -320,12 +322,12 @@ def merged(base: Mapping[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def wait_serving(cluster: ChaosCluster, timeout_s: float) -> str:
-    """Wait until the leader is unsealed and every running node knows it; its id. Raises ClusterError."""
+    """Wait until all running nodes agree on an unsealed leader, and return its id. Raises ClusterError."""
     deadline = time.monotonic() + timeout_s
     while time.monotonic() < deadline:
-        answers: dict[str, Leader] = cluster.ask_all(lambda client: client.sys.leader())
-        leaders = {answer.leader_id for answer in answers.values()}
-        if len(leaders) == 1 and len(answers) == sum(node.running for node in cluster.nodes.values()):
+        responses: dict[str, Leader] = cluster.ask_all(lambda client: client.sys.leader())
+        leaders = {response.leader_id for response in responses.values()}
+        if len(leaders) == 1 and len(responses) == sum(node.running for node in cluster.nodes.values()):
             leader = leaders.pop()
             with contextlib.suppress(errors.HoldfastError):
                 if leader in cluster.nodes and not cluster.probe(leader).sys.seal_status().sealed:

@@ -1,8 +1,9 @@
-"""A history in the forms that other checkers read: Jepsen's (EDN) and Porcupine's (the log lines of its register test).
+"""Exports a history for external checkers: Jepsen (EDN) and Porcupine (the log format of its register test).
 
-Both know a register whose check-and-set compares values, where ours compares versions. So a CAS is written with the
-value of the version it asked for. Where nobody ever saw that version, its value is unknown: such a CAS is left out when
-it failed or was unknown, and written as a plain write when it was done, which allows more, never less.
+Both model a register whose check-and-set compares values, whereas KV v2 compares versions. A CAS is therefore exported
+with the value of its expected version. If no client observed that version, the value is unknown. Such a CAS is omitted
+if it failed or its outcome is unknown, and exported as a plain write if it succeeded, which only permits more
+histories.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ _TYPES = {Known.DONE: "ok", Known.NOT_DONE: "fail", Known.UNKNOWN: "info"}
 
 
 def _values(steps: Iterable[tuple[str, Step]]) -> dict[tuple[str, int], object]:
-    """What each version of each key held, as far as any client was answered."""
+    """Return the value of each (key, version) that a client observed."""
     return {(key, step.version): step.value for key, step in steps if step.known is Known.DONE}
 
 
 def _steps(entries: Sequence[Entry]) -> list[tuple[str, str, Step]]:
-    """(key, process, step) of every operation on a register."""
+    """Return (key, process, step) for every register operation."""
     return [
         (operation.invoke.key, operation.invoke.process, step_of(operation))
         for operation in operations(entries)
@@ -37,7 +38,7 @@ def _steps(entries: Sequence[Entry]) -> list[tuple[str, str, Step]]:
 
 
 class _Line:
-    """One operation on a register of values: f, what it was given, what it gave."""
+    """An operation on a value register: its function, input and output."""
 
     def __init__(self, key: str, process: int, step: Step, values: Mapping[tuple[str, int], object]) -> None:
         self.key, self.process, self.step = key, process, step
@@ -68,12 +69,12 @@ def _lines(entries: Sequence[Entry]) -> list[_Line]:
         if not line.left_out:
             lines.append(line)
         if step.known is Known.UNKNOWN:
-            numbers[process] = next(fresh)  # a process whose operation stays open does nothing else in Jepsen's model
+            numbers[process] = next(fresh)  # in Jepsen's model, a process with a pending operation issues no others
     return lines
 
 
 def _moments(lines: Sequence[_Line]) -> Iterator[tuple[_Line, bool]]:
-    """(operation, whether it ends here) in the order of time; an operation begins before others end at that moment."""
+    """Yield (operation, is completion) in time order. On ties, invocations precede completions."""
     moments = [(line.step.called, 0, order, line, False) for order, line in enumerate(lines)]
     moments += [
         (line.step.returned, 1, order, line, True)
@@ -94,7 +95,7 @@ def _edn(value: object) -> str:
 
 
 def jepsen(entries: Sequence[Entry]) -> str:
-    """The registers as a history of `jepsen.independent` tuples, one EDN map a line."""
+    """Render the register operations as `jepsen.independent` tuples, one EDN map per line."""
     lines = []
     for index, (line, ends) in enumerate(_moments(_lines(entries))):
         kind = _TYPES[line.step.known] if ends else "invoke"
@@ -108,7 +109,7 @@ def jepsen(entries: Sequence[Entry]) -> str:
 
 
 def porcupine(entries: Sequence[Entry], folder: Path) -> list[Path]:
-    """One file a register, as Porcupine's etcd register test reads them. Values become numbers. Returns the files."""
+    """Write one file per register for Porcupine's etcd test, with values mapped to integers. Return the paths."""
     by_key: dict[str, list[_Line]] = {}
     for line in _lines(entries):
         by_key.setdefault(line.key, []).append(line)
@@ -127,7 +128,7 @@ def _porcupine_lines(lines: Sequence[_Line]) -> Iterator[str]:
         if value is None:
             return "nil"
         if isinstance(value, tuple):
-            # the model's CAS compares with a number; 0 stands for "nothing there", which no write gives
+            # the model's CAS compares integers; 0 means "absent", and no write uses it
             return "[" + " ".join("0" if one is None else said(one) for one in value) + "]"
         return str(numbers.setdefault(value, len(numbers) + 1))
 
@@ -140,7 +141,7 @@ def _porcupine_lines(lines: Sequence[_Line]) -> Iterator[str]:
 
 
 def write(entries: Sequence[Entry], form: Literal["jepsen", "porcupine"], folder: Path) -> list[Path]:
-    """Write the registers in one of the forms into the folder; the files."""
+    """Export the register operations to the folder in the given format, and return the paths."""
     if form == "porcupine":
         return porcupine(entries, folder)
     path = folder / EDN

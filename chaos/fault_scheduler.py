@@ -1,8 +1,8 @@
-"""Follows a timeline: injects each fault at its time, heals it at its time, and heals everything at the end.
+"""Executes a timeline: injects and heals each fault on schedule, and heals all remaining faults at the end.
 
-The plan is pure; the conductor is one thread, so that a step that takes long delays the later ones. The timeline stops
-while a fault with an end time is being injected, so that the fault holds for its whole duration. The history says when
-each step happened.
+Planning is pure. The scheduler is single-threaded, so a slow step delays later steps. The timeline pauses while a fault
+with an end time is being injected, so that the fault stays active for its whole duration. The history records when each
+step happened.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from holdfast.chaos.world import World
 
 @dataclass(frozen=True)
 class Event:
-    """Something due at a time of the scenario. number: of the injection that it is or heals, in the plan's order."""
+    """A scheduled injection or healing. number: the sequence number of the injection in the plan."""
 
     at_s: float
     number: int
@@ -27,9 +27,10 @@ class Event:
 
 
 def plan(timeline: Sequence[Step], period_s: float, total_s: float) -> list[Event]:
-    """What is due when: the timeline, again and again every `period_s`, until `total_s`. Seconds of the scenario.
+    """Return the events of the timeline, repeated every `period_s` until `total_s` (scenario seconds).
 
-    Where a healing and an injection are due at the same moment, the healing comes first."""
+    A healing precedes an injection that is due at the same time.
+    """
     events: list[Event] = []
     number = 0
     begin_s = 0.0
@@ -46,7 +47,7 @@ def plan(timeline: Sequence[Step], period_s: float, total_s: float) -> list[Even
 
 @dataclass
 class FaultScheduler:
-    """problems: what went wrong, in words; a run with any has failed."""
+    """Injects and heals faults. problems: error messages; any entry fails the run."""
 
     world: World
     problems: list[str] = field(default_factory=list)
@@ -54,11 +55,11 @@ class FaultScheduler:
 
     @property
     def active(self) -> list[str]:
-        """The names of the faults that hold."""
+        """The names of the active faults."""
         return [name for name, _ in list(self._active.values())]
 
     def perform(self, events: Sequence[Event], total_s: float) -> None:
-        """Do everything at its time, and return when `total_s` is over. Ends early at the first problem."""
+        """Execute the events on schedule and return after `total_s`, or at the first problem."""
         begin_s = self.world.history.elapsed_s()
         for event in events:
             if not self._wait_until(begin_s, event.at_s) or self.problems:
@@ -69,12 +70,12 @@ class FaultScheduler:
             started_s = self.world.history.elapsed_s()
             self._inject(event.number, event.step)
             if event.step.until_s is not None:
-                # Checkers rely on how long a fault holds, and filling three disks takes seconds on a busy machine.
+                # Checkers rely on a fault's duration, and filling three disks takes seconds on a busy machine.
                 begin_s += self.world.history.elapsed_s() - started_s
         self._wait_until(begin_s, total_s)
 
     def heal_all(self) -> None:
-        """Heal what holds, the latest first."""
+        """Heal all active faults in reverse order of injection."""
         for number in sorted(self._active, reverse=True):
             self._heal(number)
 

@@ -1,11 +1,14 @@
-"""The history of a run: what each client asked and was answered, what the nemesis did, what nodes said of themselves.
+"""The history of a run: client requests and responses, injected faults, and the states that nodes reported.
 
-One JSON object a line. An operation is two entries: `invoke`, taken before the request leaves, and a completion, taken
-after the answer came. The completion names its `invoke` in `op`. `ok`: it happened. `fail`: it certainly did not.
-`info`: nobody knows; the operation stays open to the end of the history. Entries that belong to no operation (faults,
-roles, seal states) are `info` without `op`. Entries stand in the order of their times.
+The file has one JSON object per line, in time order. An operation has two entries: `invoke`, recorded before the
+request is sent, and a completion, recorded after the response arrives, whose `op` refers to the `invoke`.
 
-Nothing secret enters a history: values are the small markers that workloads write, never tokens, shares or passwords.
+`ok`: the operation took effect.
+`fail`: it definitely did not.
+`info`: the outcome is unknown, and the operation stays pending until the end of the history.
+
+Other entries (faults, roles, seal states) are `info` without `op`. A history contains no secrets: values are the short
+markers that workloads write, never tokens, key shares or passwords.
 """
 
 from __future__ import annotations
@@ -21,38 +24,39 @@ import msgspec
 from holdfast.chaos.clock import Clock
 
 NEMESIS = "nemesis"
-"""The process of faults: f = inject | heal, value = the fault's name."""
+"""The process name for faults: f = inject | heal, value = the fault's name."""
 
 MONITOR = "monitor"
-"""The process of what nodes say of themselves: f = state, node, value = {"role", "sealed", "term", "leader"};
-role is "down" when the node does not answer."""
+"""The process name for node states: f = state, node, value = {"role", "sealed", "term", "leader"}.
+The role is "down" if the node does not respond.
+"""
 
 RUNNER = "runner"
-"""The process of the run itself: f = phase, value = setup | faults | healing | final | end."""
+"""The process name for the runner: f = phase, value = setup | faults | healing | final | end."""
 
 FINAL = "final-"
-"""Processes whose names begin so make the reads after healing."""
+"""The name prefix of the processes that perform the final reads after healing."""
 
 Kind = Literal["invoke", "ok", "fail", "info"]
 
 
 class HistoryError(Exception):
-    """A history file is not one. The message names the line."""
+    """A history file is malformed. The message names the line."""
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
-    """One line.
+    """One line of a history.
 
-    index: its place, from 0.
-    op: the index of the operation's invoke, on completions.
-    time_ns: monotonic, since the run began.
-    wall_s: since 1970.
+    index: the position, from 0.
+    op: on completions, the index of the operation's invoke.
+    time_ns: monotonic time since the run began.
+    wall_s: Unix time.
     process: the logical client.
-    node: which node was asked, where one was.
+    node: the node that the request was sent to, if any.
     f: read, write, cas, delete, list, login, revoke, lease, ...
-    version: of the key, as answered or, on the invoke of a cas, as expected.
-    error: the class of the error.
-    details: whatever else a checker may need; never a secret.
+    version: the key's version in the response or, on the invoke of a cas, the expected version.
+    error: the error's class name.
+    details: additional data for checkers; never a secret.
     """
 
     index: int
@@ -77,7 +81,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbi
 
 @dataclass(frozen=True)
 class Operation:
-    """An invoke and what became of it. done: None without an answer, which counts as `info`."""
+    """An invoke and its completion. done: None if there was no response, which counts as `info`."""
 
     invoke: Entry
     done: Entry | None
@@ -89,12 +93,12 @@ class Operation:
 
     @property
     def returned_ns(self) -> int | None:
-        """When the client knew the outcome; None for one that nobody knows, which stays open."""
+        """The time at which the client learned the outcome, or None if the outcome is unknown."""
         return self.done.time_ns if self.done is not None and self.done.type != "info" else None
 
 
 class History:
-    """Records entries, from many threads, in memory and in a file. Close it to have the file complete."""
+    """A thread-safe recorder of entries, in memory and in a file. The file is complete after `close`."""
 
     def __init__(self, path: Path | None, clock: Clock) -> None:
         self._clock = clock
@@ -121,7 +125,7 @@ class History:
         version: int | None = None,
         details: Mapping[str, Any] | None = None,
     ) -> Entry:
-        """An operation begins. Call it just before the request is sent, and hand the entry to `complete`."""
+        """Record the start of an operation. Call this just before sending, and pass the entry to `complete`."""
         return self._add(
             process=process,
             type="invoke",
@@ -144,7 +148,7 @@ class History:
         error: str = "",
         details: Mapping[str, Any] | None = None,
     ) -> Entry:
-        """An operation ends. `value` is what was read; on writes it is taken over from the invoke."""
+        """Record the completion of an operation. `value` is the value read; for writes it is copied from the invoke."""
         return self._add(
             process=invoke.process,
             type=kind,
@@ -161,7 +165,7 @@ class History:
     def note(
         self, process: str, f: str, *, node: str = "", value: Any = None, details: Mapping[str, Any] | None = None
     ) -> Entry:
-        """Something that is no operation: a fault, a node's state, a phase of the run."""
+        """Record an event that is not an operation: a fault, a node's state or a phase of the run."""
         return self._add(process=process, type="info", f=f, node=node, value=value, details=dict(details or {}))
 
     def elapsed_s(self) -> float:
@@ -169,20 +173,20 @@ class History:
         return (self._clock.now_ns() - self._start_ns) / 1e9
 
     def flush(self) -> None:
-        """Hand everything recorded so far to the system."""
+        """Flush buffered entries to the operating system."""
         with self._lock:
             if self._file is not None:
                 self._file.flush()
 
     def close(self) -> None:
-        """Complete the file. Later entries are kept in memory only."""
+        """Close the file. Later entries are recorded only in memory."""
         with self._lock:
             if self._file is not None:
                 self._file.close()
                 self._file = None
 
     def _add(self, **fields: Any) -> Entry:
-        with self._lock:  # index, time and place in the file are taken together
+        with self._lock:  # index, time and file position must have the same order
             entry = Entry(
                 index=len(self.entries),
                 time_ns=self._clock.now_ns() - self._start_ns,
@@ -196,7 +200,7 @@ class History:
 
 
 def read(path: Path) -> list[Entry]:
-    """The entries of a history file. Raises HistoryError."""
+    """Read the entries of a history file. Raises HistoryError."""
     decoder = msgspec.json.Decoder(Entry)
     entries: list[Entry] = []
     with path.open("rb") as file:
@@ -212,7 +216,7 @@ def read(path: Path) -> list[Entry]:
 
 
 def operations(entries: Iterable[Entry]) -> Iterator[Operation]:
-    """Each operation with what became of it, in the order in which they began."""
+    """Yield each operation with its completion, in order of invocation."""
     begun: dict[int, Entry] = {}
     ended: dict[int, Entry] = {}
     for entry in entries:

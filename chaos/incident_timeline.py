@@ -1,6 +1,6 @@
-"""What happened somewhere once, minute by minute, and what happened in a run beside it.
+"""Compares the timeline of a real incident with the events of a run.
 
-A finder looks for what corresponds in the history of a run. Pure.
+A finder is a pure function that searches a run's history for the event that corresponds to one timeline entry.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from holdfast.chaos.history import MONITOR, NEMESIS, RUNNER, Entry
 
 
 class Moment(NamedTuple):
-    """What corresponds, and when it was; None for what has no moment of its own."""
+    """A corresponding event in the run. time_ns: None for a remark without a time."""
 
     text: str
     time_ns: int | None = None
 
 
 Finder = Callable[[Sequence[Entry]], Moment | None]
-"""None when it did not happen."""
+"""Returns None if the event did not happen."""
 
 
 @dataclass(frozen=True)
 class TimelineEntry:
-    """A line of the model's timeline. clock: hours and minutes, as "02:15"."""
+    """An entry of the incident's timeline. clock: hours and minutes, such as "02:15"."""
 
     clock: str
     there: str
@@ -36,7 +36,7 @@ class TimelineEntry:
 
 @dataclass(frozen=True)
 class Incident:
-    """title: whose and when. begins: the clock of the timeline's first moment, when the scenario's faults begin."""
+    """A real incident. title: who had it and when. begins: the clock time that maps to the start of the faults."""
 
     title: str
     begins: str
@@ -44,7 +44,7 @@ class Incident:
 
 
 class Row(msgspec.Struct, frozen=True):
-    """A line of the table. Times are since the faults began; None for what did not happen or has no moment."""
+    """A row of the comparison. Times count from the start of the faults; None if the event is missing or untimed."""
 
     clock: str
     there: str
@@ -55,31 +55,33 @@ class Row(msgspec.Struct, frozen=True):
 
 
 def beside(incident: Incident, entries: Sequence[Entry], time_scale: float) -> list[Row]:
-    """What happened there, and here."""
+    """Pair each entry of the incident's timeline with the corresponding event of the run."""
     begin_ns = next(
         (e.time_ns for e in entries if e.process == RUNNER and e.f == "phase" and e.value == "faults"), None
     )
     rows = []
     for line in incident.lines:
-        found = line.here(entries) if begin_ns is not None else None
-        if found is None:
+        moment = line.here(entries) if begin_ns is not None else None
+        if moment is None:
             rows.append(Row(line.clock, line.there, "did not happen"))
-        elif found.time_ns is None or begin_ns is None:
-            rows.append(Row(line.clock, line.there, found.text))
+        elif moment.time_ns is None or begin_ns is None:
+            rows.append(Row(line.clock, line.there, moment.text))
         else:
-            real_s = (found.time_ns - begin_ns) / 1e9
+            real_s = (moment.time_ns - begin_ns) / 1e9
             clock = _clock(incident.begins, real_s * time_scale)
-            rows.append(Row(line.clock, line.there, found.text, clock, round(real_s * time_scale, 1), round(real_s, 2)))
+            rows.append(
+                Row(line.clock, line.there, moment.text, clock, round(real_s * time_scale, 1), round(real_s, 2))
+            )
     return rows
 
 
 def remark(text: str) -> Finder:
-    """A remark that has no moment."""
+    """Return a finder for a fixed remark without a time."""
     return lambda _entries: Moment(text)
 
 
 def step(name: str, text: str = "") -> Finder:
-    """A fault that was injected, or somebody's action, by its name."""
+    """Find the injected fault or operator action with this name."""
     return lambda entries: next(
         (
             Moment(text or ": ".join(str(part) for part in (e.value, e.details.get("said")) if part), e.time_ns)
@@ -91,14 +93,14 @@ def step(name: str, text: str = "") -> Finder:
 
 
 def healed(name: str, text: str) -> Finder:
-    """When a fault was healed."""
+    """Find the healing of the named fault."""
     return lambda entries: next(
         (Moment(text, e.time_ns) for e in entries if e.process == NEMESIS and e.f == "heal" and e.value == name), None
     )
 
 
 def sealed(count: int, text: str) -> Finder:
-    """When so many nodes said that they were sealed, for the first time after the faults began."""
+    """Find the first time after the faults began at which `count` nodes reported being sealed."""
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         now: dict[str, bool] = {}
@@ -115,7 +117,7 @@ def sealed(count: int, text: str) -> Finder:
 
 
 def unsealed_again(text: str) -> Finder:
-    """When no node was sealed any more, after at least one was."""
+    """Find the time at which all nodes were unsealed again after at least one had been sealed."""
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         now: dict[str, bool] = {}
@@ -136,7 +138,7 @@ def unsealed_again(text: str) -> Finder:
 
 
 def first_refused(after: str, text: str, f: frozenset[str] = frozenset()) -> Finder:
-    """The first operation (of these kinds) that did not succeed after a step; the text may name the {error}."""
+    """Find the first unsuccessful operation of the kinds `f` after a step. `text` may contain {error}."""
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         began = step(after)(entries)
@@ -157,7 +159,7 @@ def first_refused(after: str, text: str, f: frozenset[str] = frozenset()) -> Fin
 
 
 def served_from(after_ns: int, entries: Sequence[Entry], f: frozenset[str]) -> Entry | None:
-    """The first operation of these kinds that began after a moment and was done."""
+    """Return the first successful operation of the kinds `f` that was invoked at or after `after_ns`."""
     begun = {entry.index: entry.time_ns for entry in entries if entry.type == "invoke"}
     for entry in entries:
         if entry.type == "ok" and entry.f in f and entry.op is not None and begun[entry.op] >= after_ns:
@@ -169,7 +171,7 @@ WRITES = frozenset({"write", "cas", "audited"})
 
 
 def first_served(healing: Finder, text: str, f: frozenset[str] = WRITES) -> Finder:
-    """The first write that was asked for, and done, after something."""
+    """Find the first successful write that was invoked after the event that `healing` finds."""
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         began = healing(entries)

@@ -1,4 +1,4 @@
-"""The view while a run goes on: a few lines that are drawn again and again on a terminal, plain lines elsewhere."""
+"""The progress display of a run: redrawn in place on a terminal, appended as plain lines otherwise."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TOLD = ("inject", "heal", "problem", "phase", "serving", "former")
 
 
 class Live:
-    """A thread that looks at the history and at what the monitor knows. faults: the names of those that hold."""
+    """A thread that displays the history and the monitor's states. faults: returns the names of active faults."""
 
     def __init__(self, scenario: str, world: World, monitor: Monitor, out: TextIO | None = None) -> None:
         self.monitor = monitor
@@ -39,11 +39,11 @@ class Live:
         self._since: tuple[float, int] = (0.0, 0)
 
     def start(self) -> None:
-        """Begin to show."""
+        """Start the display thread."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Show the last state and end."""
+        """Display the final state and stop the thread."""
         self._stop.set()
         self._thread.join()
 
@@ -55,20 +55,20 @@ class Live:
 
     def _step(self) -> None:
         entries = self._world.history.entries
-        news = entries[self._next : len(entries)]
-        self._next += len(news)
+        new_entries = entries[self._next : len(entries)]
+        self._next += len(new_entries)
         now_s = self._world.history.elapsed_s()
-        for entry in news:
+        for entry in new_entries:
             self._count(entry)
         since_s, done = self._since
         if now_s - since_s >= 1:
             self._rate = (self._done - done) / (now_s - since_s)
             self._since = (now_s, self._done)
-        told = [entry for entry in news if entry.process in (NEMESIS, RUNNER) and entry.f in TOLD]
+        events = [entry for entry in new_entries if entry.process in (NEMESIS, RUNNER) and entry.f in TOLD]
         if self._terminal:
-            self._draw(now_s, told)
+            self._draw(now_s, events)
             return
-        for entry in told:
+        for entry in events:
             self._out.write(f"{entry.time_s:7.1f} s  {tell(entry)}\n")
         if now_s - self._shown_s >= PLAIN_EVERY_S:
             self._shown_s = now_s
@@ -88,7 +88,7 @@ class Live:
     def _draw(self, now_s: float, told: list[Entry]) -> None:
         if self._drawn:
             self._out.write(f"\x1b[{self._drawn}F\x1b[J")
-        for entry in told:  # these stay, above the part that is drawn again
+        for entry in told:  # these lines stay above the redrawn area
             self._out.write(f"{entry.time_s:7.1f} s  {tell(entry)}\n")
         lines = [
             f"-- {self._scenario}: {self._phase}, {now_s:.0f} s",
@@ -96,21 +96,21 @@ class Live:
             f"   faults: {', '.join(self.faults()) or 'none'}",
             *(f"   {node_id:8} {state_text(state)}" for node_id, state in sorted(self.monitor.states.items())),
         ]
-        width = shutil.get_terminal_size().columns - 1  # a line that wrapped would be drawn over at the wrong place
+        width = shutil.get_terminal_size().columns - 1  # a wrapped line would misalign the redraw
         self._out.write("\n".join(line[:width] for line in lines) + "\n")
         self._out.flush()
         self._drawn = len(lines)
 
 
 def state_text(state: NodeState) -> str:
-    """A node's state in words."""
+    """Format a node's state for display."""
     if state.role == DOWN:
         return "does not answer"
     return f"{state.role}, {'sealed' if state.sealed else 'unsealed'}, term {state.term}"
 
 
 def tell(entry: Entry) -> str:
-    """What the runner or the nemesis did, in words."""
+    """Format an event of the runner or the nemesis for display."""
     targets = ", ".join(entry.details.get("targets", ()))
     words = {
         "inject": f"{entry.value}" + (f" ({targets})" if targets else "") + _came_of_it(entry),

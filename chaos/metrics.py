@@ -1,4 +1,4 @@
-"""What a node's metrics port says (Prometheus' text), as a monitoring system would ask it."""
+"""Scrapes and parses a node's Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ TIMEOUT_S = 3.0
 
 
 def scrape(world: World, node: Node) -> dict[str, float]:
-    """Every sample of a node by its name and labels, as written. Raises OSError when it does not answer."""
+    """Return a node's samples, keyed by name and labels as exposed. Raises OSError if the node does not respond."""
     context = client_context(cafile=str(world.cluster.certs_dir / "ca.crt"))
     url = f"https://{node.metrics_address}/metrics"
     with urllib.request.urlopen(url, context=context, timeout=TIMEOUT_S) as page:
@@ -19,15 +19,15 @@ def scrape(world: World, node: Node) -> dict[str, float]:
 
 
 def samples(text: str) -> dict[str, float]:
-    """The samples in a page of metrics."""
-    found = {}
+    """Parse the Prometheus text format."""
+    values = {}
     for line in text.splitlines():
         if line and not line.startswith("#"):
             name, _, value = line.rpartition(" ")
-            found[name] = float(value)
-    return found
+            values[name] = float(value)
+    return values
 
 
 def total(of: dict[str, float], name: str) -> float:
-    """The sum of a metric over all its labels."""
+    """Return the sum of a metric over all its labels."""
     return sum(value for sample, value in of.items() if sample.partition("{")[0] == name)

@@ -1,6 +1,6 @@
-"""What the nodes say of themselves, several times a second, and the ends of processes that nobody asked for.
+"""Polls the state of each node several times per second, and records unexpected process exits.
 
-Every answer is an entry, also one that says the same as before: a checker may then rely on what held between two.
+Every response is recorded, even if unchanged, so that a checker can reason about the interval between two entries.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from holdfast.chaos.world import World
 from holdfast.client import errors
 
 INTERVAL_S = 0.25
-"""Between two questions to one node, in seconds."""
+"""The polling interval per node, in seconds."""
 
 DOWN = "down"
-"""The role of a node that does not answer."""
+"""The role of a node that does not respond."""
 
 
 @dataclass(frozen=True)
 class NodeState:
-    """What a node said last. role: leader, follower, candidate, removed or down. sealed: None when it is down."""
+    """A node's last reported state. role: leader, follower, candidate, removed or down. sealed: None if down."""
 
     role: str
     sealed: bool | None = None
@@ -31,7 +31,7 @@ class NodeState:
 
 
 class Monitor:
-    """One thread for each node, until it is stopped."""
+    """Polls each node in its own thread until stopped."""
 
     def __init__(self, cluster: ChaosCluster, world: World) -> None:
         self._cluster = cluster
@@ -42,12 +42,12 @@ class Monitor:
         self.states: dict[str, NodeState] = {}
 
     def start(self) -> None:
-        """Begin to ask."""
+        """Start polling."""
         self._watch_new_nodes()
         self._reaper.start()
 
     def stop(self) -> None:
-        """Ask no more. It may not have begun."""
+        """Stop polling. Safe to call before `start`."""
         self._stop.set()
         for thread in [self._reaper, *self._threads.values()]:
             if thread.is_alive():
@@ -88,6 +88,6 @@ class Monitor:
             self._watch_new_nodes()
 
     def note_ends(self) -> None:
-        """Record the processes that ended without being asked."""
+        """Record unexpected process exits."""
         for node_id, code in self._cluster.unexpected_ends():
             self._history.note(MONITOR, "exit", node=node_id, value=code)

@@ -1,4 +1,4 @@
-"""What a run came to: the form of verdict.json."""
+"""The outcome of a run: the schema of verdict.json."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ HISTORY = "history.jsonl"
 
 
 class Result(enum.StrEnum):
-    """PASS only when every fault was injected, the cluster recovered, and every checker said yes."""
+    """A run is a PASS only if every fault was injected, the cluster recovered and every checker passed."""
 
     PASS = "PASS"  # noqa: S105
     FAIL = "FAIL"
@@ -34,12 +34,13 @@ class Judgement(msgspec.Struct, frozen=True):
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    """A run.
+    """The outcome of one run.
 
-    problems: why it failed beside its checkers, or why it was not run.
-    measures: by name.
-    caught_by: the checkers that had to say no, in a self-check.
-    model, told: what it is modelled on, and what happened there and here.
+    problems: failures other than checker violations, or the reason why the scenario was not run.
+    measures: values by name.
+    caught_by: in a self-check, the checkers that must report a violation.
+    model: the title of the incident that the scenario is modelled on.
+    told: the incident's timeline compared with the run.
     """
 
     scenario: str
@@ -60,16 +61,16 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def missed(self) -> list[str]:
-        """The checkers of a self-check that did not notice its bug."""
+        """The checkers of a self-check that did not detect its bug."""
         return missed(self.judgements, self.caught_by)
 
 
 class NoReport(Exception):
-    """A folder holds no report."""
+    """A folder contains no readable report."""
 
 
 def write(outcome: Outcome, folder: Path) -> None:
-    """Leave the verdict in the folder."""
+    """Write verdict.json to the folder atomically."""
     text = msgspec.json.format(msgspec.json.encode(outcome), indent=2)
     partial = folder / f"{FILE}.partial"
     partial.write_bytes(text + b"\n")
@@ -77,7 +78,7 @@ def write(outcome: Outcome, folder: Path) -> None:
 
 
 def read(folder: Path) -> Outcome:
-    """The verdict of a report's folder. Raises NoReport."""
+    """Read verdict.json from a report folder. Raises NoReport."""
     try:
         return msgspec.json.decode((folder / FILE).read_bytes(), type=Outcome)
     except FileNotFoundError as problem:
@@ -87,13 +88,13 @@ def read(folder: Path) -> Outcome:
 
 
 def missed(judgements: Sequence[Judgement], caught_by: Sequence[str]) -> list[str]:
-    """Those that had to say no and did not."""
+    """Return the checkers in `caught_by` that reported no violation."""
     noticed = {judgement.checker for judgement in judgements if judgement.ok is False}
     return [checker for checker in caught_by if checker not in noticed]
 
 
 def decide(problems: list[str], judgements: list[Judgement], caught_by: Sequence[str] = ()) -> Result:
-    """The result of a run that took place. With `caught_by`, of a self-check: it passes when each of these said no."""
+    """Return the result of a run. A self-check passes if every checker in `caught_by` reported a violation."""
     if caught_by:
         return Result.FAIL if problems or missed(judgements, caught_by) else Result.PASS
     if problems or any(judgement.ok is False for judgement in judgements):

@@ -1,4 +1,4 @@
-"""Copies of Holdfast's source with something changed on purpose. What is installed is never written to."""
+"""Creates patched copies of Holdfast's source. The installed package is never modified."""
 
 from __future__ import annotations
 
@@ -10,32 +10,36 @@ from pathlib import Path
 import holdfast
 
 _NOT_IMPORTED = ("chaos", "benchmarks")
-"""What no node imports."""
+"""Packages that nodes do not import."""
 
 
 class DoesNotApply(Exception):
-    """The source is no longer what a patch was written for."""
+    """A patch no longer matches the source."""
 
 
 @dataclass(frozen=True)
 class Patch:
-    """A replacement in a file of the package, such as `core/core.py`. old: text that stands in it exactly once."""
+    """A text replacement in a file of the package, such as `core/core.py`. `old` must occur exactly once."""
 
     file: str
     old: str
     new: str
 
     def applied(self, text: str) -> str:
-        """The file's text with `new` for `old`. Raises DoesNotApply."""
-        found = text.count(self.old)
-        if found != 1 or self.new == self.old:
-            raise DoesNotApply(f"{self.file}: the text to be replaced stands there {found} times, not once: {self.old}")
+        """Return `text` with `old` replaced by `new`. Raises DoesNotApply."""
+        occurrences = text.count(self.old)
+        if occurrences != 1 or self.new == self.old:
+            raise DoesNotApply(
+                f"{self.file}: the text to be replaced stands there {occurrences} times, not once: {self.old}"
+            )
         return text.replace(self.old, self.new)
 
 
 def copy(folder: Path, patches: Sequence[Patch], label: str) -> Path:
-    """Make a copy below `folder`, of whose version `label` is a part. Returns what a Python needs as its PYTHONPATH to
-    run the copy in place of what is installed. Raises DoesNotApply."""
+    """Create a patched copy under `folder`, with `label` appended to its version.
+
+    Return the PYTHONPATH entry that selects the copy instead of the installed package. Raises DoesNotApply.
+    """
     package = folder / "holdfast"
     installed = Path(holdfast.__file__).parent
     shutil.copytree(installed, package, ignore=_left_out)
@@ -48,7 +52,7 @@ def copy(folder: Path, patches: Sequence[Patch], label: str) -> Path:
 
 
 def _left_out(at: str, names: list[str]) -> list[str]:
-    """Also what a Python beside this one is compiling: such a file is renamed before it can be copied."""
+    """Skip unneeded packages, and temporary bytecode files that another process may rename during the copy."""
     if Path(at) == Path(holdfast.__file__).parent:
         return [*_NOT_IMPORTED]
     return [name for name in names if ".pyc." in name]

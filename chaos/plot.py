@@ -1,6 +1,6 @@
-"""The picture of a run: latency, operations and nodes over time, with the faults drawn through all of it.
+"""Plots a run: latency, throughput and node states over time, overlaid with the faults.
 
-matplotlib is part of the extra `chaos`; without it there is no picture, and nothing else is missing.
+matplotlib is part of the `chaos` extra. Without it, only the plot is omitted from the report.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from holdfast.chaos.outcome import Outcome
 
 READS = frozenset({"read", "list", "use", "login", "check"})
 ANSWERS = frozenset({"Conflict", "NotFound"})
-"""Errors that are an answer: a check-and-set that did not match, a key that nobody wrote yet."""
+"""Errors that are normal responses: a check-and-set mismatch, or a key that has not been written yet."""
 
 POINTS_MAX = 6000
-"""Points drawn for each kind of operation; of more, every n-th, and all that failed."""
+"""The target number of points per group of operations; larger groups are downsampled."""
 
 BUCKETS = 120
 
@@ -36,7 +36,7 @@ LABELS = {"ok": "done", "answer": "no match", "fail": "refused or failed", "info
 
 @dataclass(frozen=True)
 class Span:
-    """Something that held from one time to another, in seconds."""
+    """A named time interval, in seconds."""
 
     name: str
     begin_s: float
@@ -44,7 +44,7 @@ class Span:
 
 
 def faults(entries: Iterable[Entry], end_s: float) -> list[Span]:
-    """When which fault held. What is over at once (a step that needs no healing) has no length."""
+    """Return the interval of each fault. A step that needs no healing has zero length."""
     held: dict[int, Entry] = {}
     spans: list[Span] = []
     for entry in entries:
@@ -62,7 +62,7 @@ def faults(entries: Iterable[Entry], end_s: float) -> list[Span]:
 
 
 def states(entries: Iterable[Entry], end_s: float) -> dict[str, list[Span]]:
-    """For each node what it was when: sealed, or its role."""
+    """Return each node's states over time: sealed, or its role."""
     current: dict[str, tuple[str, float]] = {}
     spans: dict[str, list[Span]] = {}
     for entry in entries:
@@ -82,13 +82,13 @@ def states(entries: Iterable[Entry], end_s: float) -> dict[str, list[Span]]:
 
 
 def outcome_of(operation: Operation) -> str:
-    """ok, answer (it failed as it should: see ANSWERS), fail or info."""
+    """Classify an operation as ok, answer (an expected error, see ANSWERS), fail or info."""
     answered = operation.outcome == "fail" and operation.done is not None and operation.done.error in ANSWERS
     return "answer" if answered else operation.outcome
 
 
 def rates(done: Iterable[Operation], begin_s: float, end_s: float) -> dict[str, list[float]]:
-    """Operations a second by outcome, in BUCKETS equal parts of the time, by when they ended."""
+    """Return operations per second by outcome, in BUCKETS equal intervals of completion time."""
     width_s = max(end_s - begin_s, 1e-9) / BUCKETS
     counts = {outcome: [0.0] * BUCKETS for outcome in LABELS}
     for operation in done:
@@ -100,7 +100,7 @@ def rates(done: Iterable[Operation], begin_s: float, end_s: float) -> dict[str, 
 
 
 def draw(outcome: Outcome, entries: Sequence[Entry], path: Path) -> bool:
-    """Draw the picture; whether it could be."""
+    """Draw the plot. Return False if matplotlib is missing or the history is empty."""
     try:
         import matplotlib as mpl
     except ImportError:
@@ -138,7 +138,7 @@ def draw(outcome: Outcome, entries: Sequence[Entry], path: Path) -> bool:
 
 
 def _shown(entries: Sequence[Entry]) -> tuple[float, float]:
-    """From a second before the faults to a second after the final reads."""
+    """Return the plotted time range: from a second before the faults to a second after the final reads begin."""
     phases = {str(entry.value): entry.time_s for entry in entries if entry.process == RUNNER and entry.f == "phase"}
     begin_s = max(0.0, phases.get("faults", 0.0) - 1)
     end_s = phases.get("final", phases.get("end", entries[-1].time_s)) + 1
@@ -146,7 +146,7 @@ def _shown(entries: Sequence[Entry]) -> tuple[float, float]:
 
 
 def _rows(held: Sequence[Span]) -> list[int]:
-    """The row of each fault, so that no two that hold at once, or whose names would overlap, share one."""
+    """Assign each fault a row, so that neither intervals nor labels overlap."""
     free_s: list[float] = []
     rows: list[int] = []
     length_s = max((span.end_s for span in held), default=0.0)
@@ -207,7 +207,7 @@ def _draw_latency(panel: Any, ran: Sequence[Operation]) -> None:
     if panel.collections:
         panel.legend(loc="upper left", fontsize=8, ncols=5, markerscale=1.6, framealpha=0.9, borderaxespad=0.3)
     low, high = panel.get_ylim()
-    panel.set_ylim(low, high * 6)  # room for the legend
+    panel.set_ylim(low, high * 6)  # space for the legend
     panel.spines[["top", "right"]].set_visible(False)
 
 

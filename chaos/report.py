@@ -1,4 +1,4 @@
-"""The page that a run leaves for people, and the table over many runs."""
+"""Renders the Markdown report of a run, and the summary table of several runs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ COLUMNS = (
     ("lost", "lost"),
     ("stale", "stale"),
 )
-"""The columns of the table between the scenario and the verdict, and the measures that stand in them."""
+"""(heading, measure) for the summary table's columns between the scenario and the verdict."""
 
 
 _SAID = {True: "yes", False: "**NO**", None: "**undecided**"}
@@ -28,21 +28,21 @@ _EXPECTED = {True: "**yes, and had to notice**", False: "no, as it had to", None
 
 
 def write(outcome: Outcome, entries: Sequence[Entry], folder: Path) -> None:
-    """Leave REPORT.md in the folder."""
+    """Write REPORT.md to the folder."""
     (folder / PAGE).write_text(page(outcome, entries, picture=(folder / PICTURE).exists()))
 
 
 def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
-    """The Markdown page of a run."""
+    """Render the report of a run as Markdown."""
     minutes = "" if outcome.minutes is None else f" --minutes {outcome.minutes:g}"
-    again = (
+    rerun_command = (
         f"holdfast-chaos run {outcome.scenario} --seed {outcome.seed} --nodes {outcome.nodes}{minutes}"
         f" --time-scale {outcome.time_scale:g}"
     )
     where = (
         f"{outcome.nodes} nodes on the host `{outcome.host or 'none'}`, seed {outcome.seed}, {outcome.elapsed_s:g} s."
     )
-    parts = [f"# {outcome.scenario}: {outcome.result}", outcome.summary, f"{where} Again: `{again}`"]
+    parts = [f"# {outcome.scenario}: {outcome.result}", outcome.summary, f"{where} Again: `{rerun_command}`"]
     if outcome.problems:
         parts.append("## Problems\n" + "\n".join(f"- {_line(problem)}" for problem in outcome.problems))
     if outcome.judgements:
@@ -61,16 +61,16 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
         parts.append(_described(outcome))
     if picture:
         parts.append(f"## Timeline\n![latency, operations and nodes over time]({PICTURE})")
-    told = [entry for entry in entries if entry.process in (NEMESIS, RUNNER) and entry.f in TOLD]
-    if told:
+    events = [entry for entry in entries if entry.process in (NEMESIS, RUNNER) and entry.f in TOLD]
+    if events:
         scale = outcome.time_scale
         head = "| s | s of the scenario | |\n|---|---|---|\n" if scale != 1 else "| s | |\n|---|---|\n"
-        begin = next((entry.time_s for entry in told if entry.value == "faults"), 0.0)
+        begin = next((entry.time_s for entry in events if entry.value == "faults"), 0.0)
         lines = [
             f"| {entry.time_s:.1f} | "
             + (f"{(entry.time_s - begin) * scale:.0f} | " if scale != 1 else "")
             + f"{_cell(tell(entry))} |"
-            for entry in told
+            for entry in events
         ]
         parts.append("## What happened\n" + head + "\n".join(lines))
     parts.append(
@@ -81,7 +81,7 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
 
 
 def _described(outcome: Outcome) -> str:
-    """What happened in the incident that the scenario is modelled on, and in the run."""
+    """Render the comparison between the run and the incident that the scenario is modelled on."""
     rows = []
     for row in outcome.told:
         times = [f"{row.scenario_s:.0f}", f"{row.real_s:.1f}"] if row.scenario_s is not None else ["", ""]
@@ -95,7 +95,7 @@ def _described(outcome: Outcome) -> str:
 
 
 def table(outcomes: Sequence[Outcome]) -> str:
-    """One row a run, in Markdown with the columns aligned."""
+    """Render an aligned Markdown table with one row per run."""
     rows = [["scenario", *(title for title, _ in COLUMNS), "verdict"]]
     for outcome in outcomes:
         figures = [_figure(outcome.measures.get(measure)) for _, measure in COLUMNS]
@@ -104,7 +104,7 @@ def table(outcomes: Sequence[Outcome]) -> str:
 
 
 def aligned(rows: Sequence[Sequence[str]]) -> str:
-    """A table in Markdown; the first row is its head."""
+    """Render an aligned Markdown table. The first row is the header."""
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     lines = [
         "| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) + " |" for row in rows
@@ -114,7 +114,7 @@ def aligned(rows: Sequence[Sequence[str]]) -> str:
 
 
 def why(outcome: Outcome) -> list[str]:
-    """In words, why a run is no pass."""
+    """Return the reasons why a run did not pass."""
     if outcome.caught_by:
         return [*outcome.problems, *(f"{checker} did not notice the bug" for checker in outcome.missed)]
     judged = [f"{j.checker}: {j.summary}" for j in outcome.judgements if not j.ok]

@@ -1,6 +1,6 @@
-"""The process in which a run takes place: `python -m holdfast.chaos.run_process`, started by `holdfast-chaos` only.
+"""The entry point of a run's process, `python -m holdfast.chaos.run_process`. Only `holdfast-chaos` starts it.
 
-With the hosts netns and vswitch it is process 1 of the enclosure. The result is in the report's folder.
+With the netns and vswitch hosts it is PID 1 of the sandbox. It writes the result to the report folder.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One run, from the first folder to the verdict. DESIGN.md lists its phases."""
+"""Executes one run, from setup to verdict. DESIGN.md lists the phases."""
 
 from __future__ import annotations
 
@@ -31,28 +31,32 @@ from holdfast.chaos.world import CAPTURES, World
 from holdfast.client import errors
 
 SETUP_S = 60.0
-"""How long a new cluster may take to serve, in seconds."""
+"""The seconds that a new cluster has to start serving requests."""
 
 AFTER_RECOVERY_S = 1.0
-"""How long the workloads go on when the cluster serves again, in seconds."""
+"""The seconds for which the workloads continue after the cluster recovers."""
 
 SERVED_S = 20.0
-"""How long they go on at most until a write of theirs is done: a rate limit may still refuse them."""
+"""The maximum additional seconds to wait for a successful write: a rate limit may still reject requests."""
 
 WORKLOAD_END_S = 90.0
 AGREEMENT_S = 20.0
-"""How long the replicas may take to reach the same index at the end, in seconds."""
+"""The seconds that the replicas have to reach the same index at the end."""
 
 NODES_FOLDER = "nodes"
 
 THROWAWAY = {"chaos": {"throwaway": True}}
-"""What the configuration of a node says that the user who runs it may look into."""
+"""The node configuration that lets the user who runs a node inspect its process."""
 
 
 @dataclass(frozen=True)
 class Settings:
-    """How a scenario is run. None: as the scenario says. minutes: real ones. keep: leave the nodes' data and keys.
-    former: the Python of an older installation, for upgrades."""
+    """Options for a run. None selects the scenario's default.
+
+    minutes: the duration in real minutes.
+    keep: retain the nodes' data and keys.
+    former: the interpreter of an older installation, for upgrades.
+    """
 
     seed: int
     folder: Path
@@ -65,7 +69,7 @@ class Settings:
 
 @dataclass
 class Run:
-    """problems: what went wrong, in words."""
+    """One execution of a scenario. problems: error messages; any entry fails the run."""
 
     scenario: Scenario
     settings: Settings
@@ -79,11 +83,11 @@ class Run:
         self._interrupted = threading.Event()
 
     def interrupt(self) -> None:
-        """End early: everything is healed, and the run has failed."""
+        """Stop early: all faults are healed, and the run fails."""
         self._interrupted.set()
 
     def go(self) -> Outcome:
-        """Do all of it. Whatever fails is in the outcome."""
+        """Execute all phases. Failures are reported in the outcome."""
         folder = self.settings.folder
         with History(folder / outcomes.HISTORY, self.clock) as history:
             replicas: dict[str, dict[str, Any]] = {}
@@ -105,16 +109,16 @@ class Run:
                     cluster.close()
                 else:
                     self.host.close()
-            made = self._judge(cluster, world, history, replicas)
-        outcomes.write(made, folder)
+            outcome = self._judge(cluster, world, history, replicas)
+        outcomes.write(outcome, folder)
         self._tidy()
-        return made
+        return outcome
 
     def _make(self, history: History) -> ChaosCluster:
         folder = self.settings.folder / NODES_FOLDER
         folder.mkdir(mode=0o700)
         config = self.scenario.node_config
-        if Capability.NETNS not in self.host.capabilities:  # the host knows connections by looking into the nodes
+        if Capability.NETNS not in self.host.capabilities:  # the host inspects nodes to attribute connections
             config = merged(config, THROWAWAY)
         cluster = ChaosCluster(folder, self.host, self.count, config)
         cluster.noted = lambda node, what, details: history.note(NEMESIS, what, node=node, details=details)
@@ -153,17 +157,17 @@ class Run:
             threading.Thread(target=self._work, args=(index, world, stop), name=workload.name, daemon=True)
             for index, workload in enumerate(self.scenario.workload)
         ]
-        conductor = FaultScheduler(world, self.problems)
-        live.faults = lambda: conductor.active
+        scheduler = FaultScheduler(world, self.problems)
+        live.faults = lambda: scheduler.active
         total_s = self.settings.minutes * 60 * self.time_scale if self.settings.minutes else self.scenario.duration_s
         try:
             world.history.note(RUNNER, "phase", value="faults")
             for thread in threads:
                 thread.start()
-            conductor.perform(plan(self.scenario.timeline, self.scenario.duration_s, total_s), total_s)
+            scheduler.perform(plan(self.scenario.timeline, self.scenario.duration_s, total_s), total_s)
         finally:
             world.history.note(RUNNER, "phase", value="healing")
-            conductor.heal_all()
+            scheduler.heal_all()
             world.links.heal()
             recovered = self._recover(cluster, world)
             stop.set()
@@ -201,7 +205,7 @@ class Run:
             self.problems.append(f"the workload {workload.name} crashed: {type(problem).__name__}: {problem}")
 
     def _recover(self, cluster: ChaosCluster, world: World) -> bool:
-        """Have everything up again, and the cluster serve in time."""
+        """Resume, restart and unseal the nodes. Return whether the cluster serves within the recovery time."""
         begin_s = world.history.elapsed_s()
         try:
             for node_id in list(cluster.nodes):
@@ -221,7 +225,7 @@ class Run:
         return True
 
     def _agreement(self, cluster: ChaosCluster) -> dict[str, dict[str, Any]]:
-        """What each replica says of its state, once all have applied the same."""
+        """Return each replica's state once all have applied the same index, or after AGREEMENT_S."""
         end_ns = self.clock.now_ns() + int(AGREEMENT_S * 1e9)
         while True:
             states = cluster.ask_all(lambda client: dataclasses.asdict(client.raft.replica_state()))
@@ -297,8 +301,8 @@ class Run:
 
 
 def not_run(scenario: Scenario, settings: Settings, reason: str) -> Outcome:
-    """The outcome of a scenario that this machine cannot run; left in the folder."""
-    made = Outcome(
+    """Write and return the outcome of a scenario that this machine cannot run."""
+    outcome = Outcome(
         scenario=scenario.name,
         summary=scenario.summary,
         result=Result.NOT_RUN,
@@ -309,5 +313,5 @@ def not_run(scenario: Scenario, settings: Settings, reason: str) -> Outcome:
         problems=[reason],
         caught_by=list(scenario.caught_by),
     )
-    outcomes.write(made, settings.folder)
-    return made
+    outcomes.write(outcome, settings.folder)
+    return outcome

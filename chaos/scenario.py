@@ -27,28 +27,28 @@ from holdfast.chaos.world import World
 
 
 class Workload(Protocol):
-    """Clients that use the cluster while faults are injected. It records every request in the history."""
+    """Clients that use the cluster while faults are injected, and record every request in the history."""
 
     @property
     def name(self) -> str: ...
 
     def prepare(self, world: World) -> None:
-        """Mounts, policies, tokens: before any fault."""
+        """Create mounts, policies and tokens before any fault is injected."""
 
     def run(self, world: World, stop: threading.Event) -> None:
-        """Use the cluster until `stop` is set and every request under way has ended. In a thread of its own."""
+        """Send requests until `stop` is set, then wait for those in flight. Runs in its own thread."""
 
     def finish(self, world: World) -> None:
-        """After everything is healed: the final reads, recorded like any other (processes named final-...)."""
+        """Perform the final reads after healing, recorded under process names that begin with `final-`."""
 
 
 class ScenarioError(Exception):
-    """There is no such scenario, or it contradicts itself."""
+    """A scenario does not exist or is inconsistent."""
 
 
 @dataclass(frozen=True)
 class Step:
-    """A fault at a time; healed at `until_s`, or at the end of the timeline. Seconds of the scenario."""
+    """A fault injected at `at_s` and healed at `until_s` or at the end of the timeline (scenario seconds)."""
 
     at_s: float
     fault: Fault
@@ -56,42 +56,43 @@ class Step:
 
 
 def at(seconds: float, fault: Fault, *, until: float | None = None) -> Step:
-    """A line of a timeline. Times are seconds of the scenario, since its faults began."""
+    """Return a timeline step. Times are scenario seconds since the faults phase began."""
     if until is not None and until <= seconds:
         raise ScenarioError(f"{fault.name} would be healed at {until} s, before it is injected at {seconds} s")
     return Step(seconds, fault, until)
 
 
 def do(name: str, action: Callable[[World], Mapping[str, Any] | None], *, needs: Sequence[str] = ()) -> Fault:
-    """A step that is no fault but somebody's action, and is not healed. What the action returns stands in the history:
-    `at(30, do("the first share holder unseals", first_share))`."""
+    """Wrap an operator action as a step that needs no healing. The action's result is recorded in the history.
+
+    Example: `at(30, do("the first share holder unseals", first_share))`.
+    """
     return Fault(name, lambda world: Injection(details=dict(action(world) or {})), frozenset(needs))
 
 
 HEAL = Fault("heal everything", lambda _world: Injection())
-"""Heals every fault that holds, before the end of the timeline: the runner knows of them."""
+"""A step that makes the scheduler heal all active faults before the end of the timeline."""
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """Everything about a scenario.
+    """The definition of a scenario.
 
     name: as in `holdfast-chaos run NAME`.
-    duration_s: how long faults and workload last; with `--minutes` the timeline is repeated until the time is over.
-    time_scale: how many seconds of the scenario pass in a real one; `--time-scale` overrides it.
+    duration_s: the duration of the faults and the workload; `--minutes` repeats the timeline to fill that time.
+    time_scale: scenario seconds per real second; `--time-scale` overrides it.
     node_config: merged into each node's node.yaml.
-    setup: run before the first start, when folders and configurations are there.
+    setup: steps that run after the folders and configurations are created, before the nodes first start.
     unseal: whether the runner unseals the nodes at start.
-    recovery_s: how long, in real seconds, the cluster may take to serve after everything is healed.
-    reseal: whether the runner gives shares to nodes that are sealed after healing (a scenario that measures how the
-        cluster unseals itself says False).
-    ends: exit codes with which nodes may end unasked (70: fail stop).
-    dns: nodes dial each other by name.
-    needs: beyond what its faults need.
-    incident: what it is modelled on, which the report shows beside it.
-    caught_by: the checkers that must say no, in a scenario that checks the harness itself; empty in every other.
-    tags: `smoke` is run by `make test-all`.
-    upgrades: the nodes begin on an older installation, which the run must be given.
+    recovery_s: the real seconds that the cluster has to serve requests again after healing.
+    reseal: whether the runner unseals nodes that are sealed after healing; False to measure auto-unseal.
+    ends: exit codes with which nodes may exit on their own (70: fail stop).
+    dns: whether nodes dial each other by name.
+    needs: host capabilities required in addition to those of the faults.
+    incident: the real incident that the scenario is modelled on, for comparison in the report.
+    caught_by: in a self-check, the checkers that must report a violation; otherwise empty.
+    tags: `make test-all` runs the scenarios tagged `smoke`.
+    upgrades: whether the nodes start on an older installation, which must be given with `--from`.
     """
 
     name: str
@@ -120,5 +121,5 @@ class Scenario:
 
     @property
     def all_needs(self) -> frozenset[str]:
-        """Its own needs and those of its faults."""
+        """The host capabilities that the scenario and its faults require."""
         return self.needs.union(*(step.fault.needs for step in self.timeline))

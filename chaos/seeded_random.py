@@ -1,6 +1,6 @@
-"""Randomness of a run: every random choice follows from its seed.
+"""Derives every random choice of a run from its seed.
 
-Each user of randomness has a stream of its own, named by labels, so that how threads take turns changes no choice.
+Each consumer has its own stream, identified by labels, so that thread scheduling does not affect the choices.
 """
 
 from __future__ import annotations
@@ -12,6 +12,6 @@ __all__ = ["Random", "seeded"]
 
 
 def seeded(seed: int, *labels: str) -> Random:
-    """The stream of these labels, always the same for the same seed."""
+    """Return the deterministic random stream for this seed and these labels."""
     digest = hashlib.sha256("\0".join([str(seed), *labels]).encode()).digest()
     return Random(int.from_bytes(digest[:8], "big"))  # noqa: S311  not for keys

@@ -1,7 +1,7 @@
-"""The harness's check of itself: for each bug of `bugs.py` a cluster that has it, which its checkers must notice.
+"""Self-checks of the harness: for each bug in `bugs.py`, a scenario in which the checkers must detect the bug.
 
-A self-check passes only when each checker that the table of bugs names says no. The same scenario without the bug, the
-control, is judged like any other: it shows that it was the bug that the checkers noticed.
+A self-check passes only if every checker listed for the bug reports a violation. Its control is the same scenario
+without the bug and must pass normally, which shows that the bug caused the violations.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.workload.tokens import Tokens
 
 SELF_CHECK, CONTROL = "self-check-", "control-"
-"""What the names of the scenarios begin with; the name of the bug follows."""
+"""Scenario name prefixes, followed by the bug's name."""
 
 SMOKE = frozenset(
     {
@@ -42,16 +42,16 @@ SMOKE = frozenset(
         "plaintext-on-disk",
     }
 )
-"""Those that `make test-all` runs."""
+"""The self-checks that `make test-all` runs."""
 
 LEASE_BOUND_S = 25.0
-"""How long a lease may outlive its time on a new cluster without faults: a new leader ends none for 15 s."""
+"""The seconds by which a lease may outlive its TTL on a new, healthy cluster: a new leader expires none for 15 s."""
 
 LEASE_LATE_S = 10.0
-"""As much without these 15 s, which the checker leaves out by itself."""
+"""The same bound without those 15 s, which the checker excludes."""
 
 GRACE_S = 3.0
-"""Of nodes that are to seal themselves soon, in seconds: an election on a busy machine takes less."""
+"""A short quorum loss grace period, in seconds, that still exceeds an election on a busy machine."""
 
 _SOON_SEALED = {"seal": {"quorum_loss_grace": f"{GRACE_S:g}s", "on_quorum_return": "peers"}}
 
@@ -118,7 +118,7 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "workload": [Registers(keys=1, clients=2)],
         "timeline": [at(2, kill("leader"), until=12)],
         "duration_s": 13,
-        # A request that came before the election may be served after it: what follows must be noticed.
+        # A request sent before the election may succeed after it, so also check for a later outage.
         "invariants": safe(ServesThrough(kill("leader").name, within_s=10, pause_s=5)),
     },
     "stall-on-login": {
@@ -138,10 +138,10 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
     },
     "wrong-digest": {"workload": [Registers(clients=2)], "duration_s": 4},
 }
-"""What shows each bug, where it differs from the default."""
+"""The scenario settings that expose each bug."""
 
 _ONE_NODE = {"end-unexpectedly": ("node-2",), "wrong-digest": ("node-2",)}
-"""The bugs that are given to some nodes only."""
+"""The bugs that are injected into only some nodes."""
 
 
 def _control(bug: str) -> Scenario:
@@ -166,7 +166,7 @@ def _self_check(bug: str) -> Scenario:
 
 
 SELF_CHECKS: dict[str, Scenario] = {SELF_CHECK + bug: _self_check(bug) for bug in BUGS}
-"""By name: one for each bug."""
+"""The self-check of each bug, by scenario name."""
 
 CONTROLS: dict[str, Scenario] = {CONTROL + bug: _control(bug) for bug in BUGS}
-"""By name: the same without the bug."""
+"""The control of each self-check, by scenario name."""

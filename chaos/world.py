@@ -1,5 +1,4 @@
-"""What faults, workloads and steps of a scenario can reach: the cluster, the network, the history, randomness and
-time."""
+"""The context available to faults, workloads and steps: cluster, network, history, randomness and time."""
 
 from __future__ import annotations
 
@@ -17,13 +16,13 @@ from holdfast.chaos.seeded_random import Random, seeded
 from holdfast.client import Client
 
 MARKERS = "plaintext_markers"
-"""The fact that lists what must not be readable anywhere: a list of strings."""
+"""The key in `facts` for the strings that must never appear in plaintext."""
 
 AUDIT_FILES = "audit_files"
-"""The fact that names the audit logs of all nodes: a list of paths."""
+"""The key in `facts` for the paths of all nodes' audit logs."""
 
 CAPTURES = "captures"
-"""The fact that names files in which what went over the wire was kept: a list of paths."""
+"""The key in `facts` for the paths of the network captures."""
 
 
 class Node(Protocol):
@@ -34,31 +33,31 @@ class Node(Protocol):
     environment: dict[str, str]
     """Added to the environment at the next start, for faults that need a preloaded library."""
     prefix: list[str]
-    """Put in front of the command at the next start (inside the node's place), for limits and mounts."""
+    """A command prefix for the next start, applied after `place`, for resource limits and mounts."""
     daemon: list[str]
-    """How `holdfastd` is run at the next start: by another installation, for upgrades."""
+    """The `holdfastd` command for the next start; upgrades point it at another installation."""
     place: tuple[str, ...]
-    """Put in front of a command to run it where the node is: from its address, with its names."""
+    """The command prefix that runs a program with the node's network address and name resolution."""
 
     @property
     def pid(self) -> int | None:
-        """The process's id as the harness sees it; None while it is not running."""
+        """The process id as the harness sees it, or None if the node is not running."""
 
     @property
     def running(self) -> bool:
-        """Whether the process is alive (a stopped one is)."""
+        """Whether the process is alive, even if paused."""
 
     @property
     def data_dir(self) -> Path:
-        """Where the node keeps its data."""
+        """The node's data directory."""
 
     @property
     def config_file(self) -> Path:
-        """node.yaml; it takes effect at the next start."""
+        """The path of node.yaml. Changes take effect at the next start."""
 
     @property
     def log_file(self) -> Path:
-        """Where its log lines go."""
+        """The path of the node's log."""
 
     @property
     def api_bind(self) -> str:
@@ -78,10 +77,10 @@ class Node(Protocol):
 
 
 class Cluster(Protocol):
-    """The nodes under test, by id. Every method that names a node does nothing to any other."""
+    """The nodes under test, by id. A method that takes node ids affects only those nodes."""
 
     shares: Sequence[str]
-    """The unseal shares, for steps in which people unseal. Never to be written anywhere."""
+    """The unseal key shares, for steps that unseal manually. Never log or record them."""
     token: str
 
     @property
@@ -97,63 +96,69 @@ class Cluster(Protocol):
         """The cluster CA (ca.crt, ca.key) and the nodes' certificates (NODE.crt, NODE.key)."""
 
     def client(self, *node_ids: str, token: str | None = None, timeout_s: float = 5.0, **settings: Any) -> Client:
-        """A client for these nodes, by default all, with the root token unless another is given. Close it."""
+        """Return a client for the given nodes (default: all), with the root token by default. The caller closes it."""
 
     def leader(self) -> str | None:
-        """The id of the node that says it leads, in the highest term; None when none does."""
+        """Return the id of the node that reports itself as leader in the highest term, or None."""
 
     def probe(self, node_id: str) -> Client:
-        """A client for this node alone that asks once and waits a second at most. It is kept, so do not close it."""
+        """Return a cached client for one node, with a one-second timeout and no retries. Do not close it."""
 
     def launch(self, node_id: str) -> None:
-        """Start the process; returns at once."""
+        """Start the process without waiting for it."""
 
     def start(self, node_id: str) -> None:
-        """Start the process; returns once its client port accepts, or raises."""
+        """Start the process and wait until its API port accepts connections; raise if it does not."""
 
     def stop(self, node_id: str) -> None:
-        """SIGTERM and wait for the graceful end."""
+        """Send SIGTERM and wait for a graceful shutdown."""
 
     def kill(self, *node_ids: str) -> None:
-        """kill -9, all in the same moment, and wait until the processes are gone."""
+        """Send SIGKILL to all given nodes together and wait until they exit."""
 
     def pause(self, node_id: str) -> None:
-        """SIGSTOP."""
+        """Send SIGSTOP."""
 
     def resume(self, node_id: str) -> None:
-        """SIGCONT."""
+        """Send SIGCONT."""
 
     def wipe(self, node_id: str) -> None:
         """Remove the data of a node that is not running."""
 
     def wait_listening(self, node_ids: Sequence[str]) -> None:
-        """Wait until client ports accept."""
+        """Wait until the nodes' API ports accept connections."""
 
     def unseal(self, node_id: str) -> None:
-        """Give the node as many shares as it needs; does nothing to one that is unsealed."""
+        """Submit key shares until the node is unsealed, if it is sealed."""
 
     def add(self, node_id: str) -> None:
-        """Make and start another node, which waits to be joined."""
+        """Create and start an additional node, which waits to be joined."""
 
     def clone(self, node_id: str) -> str:
-        """Copy a node that does not run, disk and identity, to an address of its own. Returns the id of the copy, which
-        is among the nodes from then on, and is not started yet."""
+        """Copy a stopped node's disk and identity to a new address, and return the id of the copy.
+
+        The copy is added to `nodes` but not started.
+        """
 
     def machine(self, name: str) -> tuple[str, ...]:
-        """Make a place in the network where no node runs, an end of links by this name. Returns what to put in front of
-        a command to run it there; it does not fork."""
+        """Add a named network endpoint without a node.
+
+        Return the command prefix that runs a program there. The prefix does not fork.
+        """
 
     def beside(self, name: str, count: int) -> Cluster:
-        """Another cluster in the same network, initialised and unsealed, with nodes NAME-1 to NAME-N. It ends with this
-        one; the runner neither watches nor heals it."""
+        """Start a second, initialized and unsealed cluster in the same network, with nodes NAME-1 to NAME-N.
+
+        It is closed with this cluster. The runner neither monitors nor heals it.
+        """
 
     def forget(self, node_id: str) -> None:
-        """Stop a node that was removed from the cluster, and count it no more among the nodes."""
+        """Stop a node that was removed from the cluster, and remove it from `nodes`."""
 
 
 @dataclass
 class World:
-    """One run. `facts` is what steps and workloads leave for checkers and the report (JSON values, never secrets)."""
+    """The context of a run. facts: JSON values, never secrets, that steps and workloads record for the checkers."""
 
     cluster: Cluster
     links: Links
@@ -164,24 +169,24 @@ class World:
     folder: Path
     time_scale: float = 1.0
     elsewhere: Cluster | None = None
-    """Another cluster in the same network, where the run has one."""
+    """The second cluster in the same network, if any."""
     former: Path | None = None
-    """The Python of an older installation, where the run has one."""
+    """The interpreter of an older installation, if any."""
     facts: dict[str, Any] = field(default_factory=dict)
     stopping: threading.Event = field(default_factory=threading.Event)
     draws: Iterator[int] = field(default_factory=itertools.count)
-    """Numbers the choices of the nemesis, each of which has a stream of its own."""
+    """A counter that gives each random choice of the nemesis its own stream."""
 
     def rng(self, *labels: str) -> Random:
-        """The stream of random choices of these labels."""
+        """Return the random stream for these labels."""
         return seeded(self.seed, *labels)
 
     def wait(self, seconds: float) -> bool:
-        """Wait so many seconds of the scenario (the time scale makes them shorter). False when the run is ending."""
+        """Wait for `seconds` of scenario time. Return False if the run is stopping."""
         return not self.stopping.wait(seconds / self.time_scale)
 
     def until(self, condition: Callable[[], bool], timeout_s: float, *, every_s: float = 0.05) -> bool:
-        """Wait for a condition, at most so many real seconds; whether it came true."""
+        """Poll a condition for at most `timeout_s` real seconds, and return whether it became true."""
         end = self.clock.now_ns() + int(timeout_s * 1e9)
         while not condition():
             if self.clock.now_ns() >= end or self.stopping.is_set():
