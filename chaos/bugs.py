@@ -328,7 +328,7 @@ if self._served > 200:
 def give_bug(name: str, *node_ids: str) -> Callable[[World], None]:
     """Return a setup step that injects a bug into the given nodes (default: all)."""
     if name not in BUGS:
-        raise KeyError(f"there is no bug {name}; there are {', '.join(BUGS)}")
+        raise KeyError(f"unknown bug {name}; choose from {', '.join(BUGS)}")
 
     def give(world: World) -> None:
         nodes = [world.cluster.nodes[node_id] for node_id in node_ids or world.cluster.nodes]

@@ -29,14 +29,14 @@ def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
     ]
     if scenarios:
         parts.append(
-            "## Scenarios\nTimes are real seconds. *unavailable*: the longest time without a write that was done. "
-            "*to seal*: from the first fault to the first node that was seen sealed. *to serve*: from the beginning of "
-            "healing to the first write that was done.\n\n" + report.table(scenarios)
+            "## Scenarios\nTimes are real seconds. *unavailable*: the longest time without a successful"
+            " write. *to seal*: from the first fault until a node reported being sealed. *to serve*: from the"
+            " start of healing to the first successful write.\n\n" + report.table(scenarios)
         )
     if checks:
         parts.append(
-            "## Self-checks\nNodes with a known bug; each passes when every checker that must notice said no.\n\n"
-            + noticed(checks)
+            "## Self-checks\nNodes run with a known bug. A self-check passes if every required checker"
+            " detects it.\n\n" + noticed(checks)
         )
     failed = [outcome for outcome in outcomes if outcome.result is not Result.PASS]
     if failed:
@@ -53,7 +53,7 @@ def counted(outcomes: Sequence[Outcome]) -> str:
 
 def noticed(checks: Sequence[Outcome]) -> str:
     """Render an aligned Markdown table with one row per self-check."""
-    rows = [["self-check", "must say no", "said no", "verdict"]]
+    rows = [["self-check", "must detect", "detected by", "verdict"]]
     for check in checks:
         detected_by = [judgement.checker for judgement in check.judgements if judgement.ok is False]
         rows.append([check.scenario, ", ".join(check.caught_by), ", ".join(detected_by) or "-", str(check.result)])

@@ -25,5 +25,5 @@ def load(name: str) -> Scenario:
     """Return the scenario with this name. Raises ScenarioError."""
     scenario = _OF_FILES.get(name) or SELF_CHECKS.get(name) or CONTROLS.get(name)
     if scenario is None:
-        raise ScenarioError(f"there is no scenario {name!r}; `holdfast-chaos list` shows them")
+        raise ScenarioError(f"unknown scenario {name!r}; `holdfast-chaos list` shows the available scenarios")
     return scenario

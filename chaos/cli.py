@@ -142,7 +142,7 @@ def self_check(bugs: Sequence[str], control: bool, seed: int | None, jobs: int, 
       holdfast-chaos self-check ack-before-commit --control
     """
     if unknown := sorted(set(bugs) - set(BUGS)):
-        raise click.ClickException(f"there is no bug {', '.join(unknown)}; there are {', '.join(BUGS)}")
+        raise click.ClickException(f"unknown bug {', '.join(unknown)}; choose from {', '.join(BUGS)}")
     run_seed = secrets.randbelow(SEEDS) if seed is None else seed
     names = [(CONTROL if control else SELF_CHECK) + bug for bug in bugs or BUGS]
     planned = [Job(catalogue.load(name), Settings(run_seed, _folder(out, name, run_seed))) for name in names]

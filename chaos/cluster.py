@@ -181,7 +181,7 @@ class ChaosCluster:
         """Remove the data of a node that is not running."""
         node = self.nodes[node_id]
         if node.running:
-            raise ClusterError(f"{node_id} runs; kill it before its data is removed")
+            raise ClusterError(f"{node_id} is running; kill it before wiping its data")
         shutil.rmtree(node.data_dir, ignore_errors=True)
         self.noted(node_id, "wiped", {})
 

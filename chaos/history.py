@@ -210,7 +210,7 @@ def read(path: Path) -> list[Entry]:
             except msgspec.MsgspecError as problem:
                 raise HistoryError(f"{path}, line {number}: {problem}") from problem
             if entry.index != len(entries):
-                raise HistoryError(f"{path}, line {number}: index {entry.index} where {len(entries)} was due")
+                raise HistoryError(f"{path}, line {number}: expected index {len(entries)}, found {entry.index}")
             entries.append(entry)
     return entries
 

@@ -92,7 +92,7 @@ class Live:
             self._out.write(f"{entry.time_s:7.1f} s  {tell(entry)}\n")
         lines = [
             f"-- {self._scenario}: {self._phase}, {now_s:.0f} s",
-            f"   {self._rate:.0f} operations/s, {self._done} done, {self._failed} not",
+            f"   {self._rate:.0f} operations/s, {self._done} succeeded, {self._failed} did not",
             f"   faults: {', '.join(self.faults()) or 'none'}",
             *(f"   {node_id:8} {state_text(state)}" for node_id, state in sorted(self.monitor.states.items())),
         ]
@@ -105,7 +105,7 @@ class Live:
 def state_text(state: NodeState) -> str:
     """Format a node's state for display."""
     if state.role == DOWN:
-        return "does not answer"
+        return "not responding"
     return f"{state.role}, {'sealed' if state.sealed else 'unsealed'}, term {state.term}"
 
 
@@ -117,8 +117,8 @@ def tell(entry: Entry) -> str:
         "heal": f"healed: {entry.value}",
         "problem": f"PROBLEM: {entry.value}",
         "phase": f"-- {entry.value}",
-        "former": f"nodes begin on {entry.value}",
-        "serving": f"{entry.node} leads and serves, {entry.value} s after healing began",
+        "former": f"nodes start on {entry.value}",
+        "serving": f"{entry.node} is the leader and serving, {entry.value} s after healing began",
     }
     return words[entry.f]
 

@@ -29,9 +29,7 @@ class Patch:
         """Return `text` with `old` replaced by `new`. Raises DoesNotApply."""
         occurrences = text.count(self.old)
         if occurrences != 1 or self.new == self.old:
-            raise DoesNotApply(
-                f"{self.file}: the text to be replaced stands there {occurrences} times, not once: {self.old}"
-            )
+            raise DoesNotApply(f"{self.file}: the text to be replaced occurs {occurrences} times, not once: {self.old}")
         return text.replace(self.old, self.new)
 
 

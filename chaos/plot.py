@@ -247,7 +247,7 @@ def _draw_nodes(panel: Any, nodes: dict[str, list[Span]]) -> None:
     panel.tick_params(axis="y", length=0)
     seen = {span.name.split()[0] for spans in nodes.values() for span in spans}
     handles = [
-        Patch(color=colour, label="does not answer" if name == "down" else name)
+        Patch(color=colour, label="not responding" if name == "down" else name)
         for name, colour in COLOURS.items()
         if name in seen
     ]

@@ -24,7 +24,7 @@ COLUMNS = (
 
 
 _SAID = {True: "yes", False: "**NO**", None: "**undecided**"}
-_EXPECTED = {True: "**yes, and had to notice**", False: "no, as it had to", None: "**undecided, and had to notice**"}
+_EXPECTED = {True: "**yes (missed the bug)**", False: "no (detected the bug)", None: "**undecided (missed the bug)**"}
 
 
 def write(outcome: Outcome, entries: Sequence[Entry], folder: Path) -> None:
@@ -42,7 +42,7 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
     where = (
         f"{outcome.nodes} nodes on the host `{outcome.host or 'none'}`, seed {outcome.seed}, {outcome.elapsed_s:g} s."
     )
-    parts = [f"# {outcome.scenario}: {outcome.result}", outcome.summary, f"{where} Again: `{rerun_command}`"]
+    parts = [f"# {outcome.scenario}: {outcome.result}", outcome.summary, f"{where} To rerun: `{rerun_command}`"]
     if outcome.problems:
         parts.append("## Problems\n" + "\n".join(f"- {_line(problem)}" for problem in outcome.problems))
     if outcome.judgements:

@@ -1,1 +1,1 @@
-"""Checkers: pure functions from a history and the evidence beside it to a verdict. One file each."""
+"""Checkers: pure functions that compute a verdict from a history and the evidence collected after the run."""

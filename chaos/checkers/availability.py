@@ -1,4 +1,4 @@
-"""Faults through which service goes on, and writes that are refused while they must be."""
+"""Checks that service continues during a fault, or that writes are rejected while they must be."""
 
 from __future__ import annotations
 
@@ -15,9 +15,13 @@ WRITES = ("write", "cas", "audited")
 
 @dataclass(frozen=True)
 class ServesThrough:
-    """Each time this fault holds, a request that a client began after it is done within `within_s` real seconds and
-    before it is healed. fault: its name in the history. pause_s: how long none may be done at any time until then;
-    None for any time. served: kinds of requests, by default writes."""
+    """Checks that the cluster keeps serving requests each time a fault is active.
+
+    fault: the fault's name in the history.
+    within_s: a request invoked after the injection must succeed within this many real seconds, and before healing.
+    pause_s: the longest allowed gap between later successes until healing; None for no limit.
+    served: the kinds of requests that count; by default, writes.
+    """
 
     fault: str
     within_s: float
@@ -26,7 +30,6 @@ class ServesThrough:
     name: str = "serves-through"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         done = [
             (operation.invoke.time_ns, operation.done.time_ns)
             for operation in operations(entries)
@@ -40,12 +43,15 @@ class ServesThrough:
         ]
         what = "writes" if self.served == WRITES else ", ".join(self.served)
         return verdict(
-            self.name, silent, f"{what} succeeded within {self.within_s:g} s, {len(held)} times, during: {self.fault}",
-            f"periods of unavailability were too long ({what}) during: {self.fault}", len(held),
-        )  # fmt: skip
+            self.name,
+            silent,
+            f"{what} succeeded within {self.within_s:g} s, {len(held)} times, during: {self.fault}",
+            f"periods of unavailability were too long ({what}) during: {self.fault}",
+            len(held),
+        )
 
     def _silent(self, since: int, until: int, ends: Sequence[int]) -> list[tuple[int, int]]:
-        """Times in which nothing was done for too long, of one time that the fault held."""
+        """Return the outages that exceed the limits during one injection of the fault."""
         ends = [end for end in ends if end <= until]
         if not ends or ends[0] > since + self.within_s * 1e9:
             return [(since, until)]
@@ -56,7 +62,7 @@ class ServesThrough:
 
 @dataclass(frozen=True)
 class RefusesWrites:
-    """While this fault holds, from `after_s` real seconds on, every write is refused, and by this error."""
+    """Checks that every write fails with `error`, from `after_s` real seconds after the injection until healing."""
 
     fault: str
     error: str
@@ -64,7 +70,6 @@ class RefusesWrites:
     name: str = "refuses-writes"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         held = [(since + self.after_s * 1e9, until) for since, until in _held(entries, self.fault)]
         tried = [
             operation.done
@@ -79,13 +84,16 @@ class RefusesWrites:
             if (done.type, done.error) != ("fail", self.error)
         ]
         return verdict(
-            self.name, wrong, f"{len(tried)} writes were refused with {self.error} during: {self.fault}",
-            f"writes were not refused with {self.error} during: {self.fault}", len(tried),
-        )  # fmt: skip
+            self.name,
+            wrong,
+            f"{len(tried)} writes were refused with {self.error} during: {self.fault}",
+            f"writes were not refused with {self.error} during: {self.fault}",
+            len(tried),
+        )
 
 
 def _held(entries: Sequence[Entry], fault: str) -> list[tuple[int, int]]:
-    """From when to when the fault held, in nanoseconds of the history."""
+    """Return the intervals in which the fault was active, in nanoseconds since the run began."""
     spans: list[tuple[int, int]] = []
     since: int | None = None
     for entry in entries:

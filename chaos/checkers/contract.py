@@ -1,4 +1,4 @@
-"""What a checker is: a pure function of the history and of the evidence that was collected after the run."""
+"""The interfaces of checkers and measures: pure functions of the history and the evidence collected after the run."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.chaos.history import Entry
 
 @dataclass(frozen=True)
 class Verdict:
-    """ok: None when the checker could not decide, which is no pass. details: JSON values, never a secret."""
+    """A checker's result. ok: None if undecided, which is not a pass. details: JSON values, never a secret."""
 
     checker: str
     ok: bool | None
@@ -22,8 +22,11 @@ class Verdict:
 
 @dataclass(frozen=True)
 class NodeEvidence:
-    """What is left of a node after the run. replica: its last answer about its state (digest, applied index, ...), as
-    a mapping; empty when it gave none. exit_codes: of all its ends that nobody asked for."""
+    """The final state of a node.
+
+    replica: its last reported replica state (digest, applied index, ...); empty if it did not respond.
+    exit_codes: the codes of its unexpected exits.
+    """
 
     node_id: str
     directory: Path
@@ -35,7 +38,7 @@ class NodeEvidence:
 
 @dataclass(frozen=True)
 class Evidence:
-    """What a checker may look at beside the history. `facts` is what steps and workloads left."""
+    """A checker's input in addition to the history. facts: values that steps and workloads recorded."""
 
     folder: Path
     nodes: Mapping[str, NodeEvidence]
@@ -43,20 +46,20 @@ class Evidence:
 
 
 class Checker(Protocol):
-    """Judges one property."""
+    """Checks one property of a run."""
 
     @property
     def name(self) -> str: ...
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:
-        """Whether the property held."""
+        """Return whether the property held."""
 
 
 class Measure(Protocol):
-    """Computes one figure of the report."""
+    """Computes one value for the report."""
 
     @property
     def name(self) -> str: ...
 
     def measure(self, entries: Sequence[Entry], evidence: Evidence) -> float | int | str | None:
-        """The figure; None when there is nothing to measure."""
+        """Return the value, or None if there is nothing to measure."""

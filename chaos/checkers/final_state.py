@@ -1,4 +1,4 @@
-"""What is left when the run is over: replicas, files, exit codes, audit logs."""
+"""Checks the state after a run: replicas, files, exit codes and audit logs."""
 
 from __future__ import annotations
 
@@ -18,12 +18,11 @@ _READ_BYTES = 4 * 1024 * 1024
 
 @dataclass(frozen=True)
 class ReplicasAgree:
-    """Every node that answered at the end has the same state: the same digest at the same index."""
+    """Checks that all nodes end with the same state digest at the same index."""
 
     name: str = "replicas-agree"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         states = {
             node_id: (node.replica.get("applied_index"), node.replica.get("state_digest"))
             for node_id, node in evidence.nodes.items()
@@ -39,13 +38,12 @@ class ReplicasAgree:
 
 @dataclass(frozen=True)
 class NoUnexpectedEnd:
-    """No node's process ended that nobody ended. allowed: nodes that are expected to stop themselves."""
+    """Checks that no node exited unexpectedly. allowed: nodes that are expected to exit on their own."""
 
     allowed: frozenset[str] = frozenset()
     name: str = "no-unexpected-end"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         ends = {name: list(node.exit_codes) for name, node in evidence.nodes.items() if node.exit_codes}
         wrong: list[object] = [
             {"node": name, "exit_codes": codes} for name, codes in ends.items() if name not in self.allowed
@@ -61,30 +59,34 @@ class NoUnexpectedEnd:
 
 @dataclass(frozen=True)
 class NothingReadable:
-    """No marker that was written as a secret stands readable in any file of a node, in its log, or in what was captured
-    from the wire (facts: `plaintext_markers`, `captures`)."""
+    """Checks that no secret marker appears in plaintext in a node's files or logs, or in captured traffic.
+
+    Uses the facts `plaintext_markers` and `captures`.
+    """
 
     name: str = "nothing-readable"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         markers = [str(marker).encode() for marker in evidence.facts.get(MARKERS, ())]
         if not markers:
             return Verdict(self.name, None, "no workload registered secret markers to search for")
         captures = [Path(path) for path in evidence.facts.get(CAPTURES, ())]
         if any(path.stat().st_size == 0 for path in captures):
             return Verdict(self.name, None, "nothing was captured from the wire")
-        found: list[object] = []
+        leaks: list[object] = []
         read = 0
         for path in [*_files(evidence), *captures]:
             read += 1
-            found += [str(path) for marker in markers if _holds(path, marker)]
+            leaks += [str(path) for marker in markers if _holds(path, marker)]
         wire_mib = sum(path.stat().st_size for path in captures) / 2**20
         where = f"disks, logs, and {wire_mib:.1f} MiB from the wire" if captures else "disks and logs"
         return verdict(
-            self.name, found, f"{len(markers)} markers are in none of {read} files ({where})",
-            "files contain secret data in plaintext", read,
-        )  # fmt: skip
+            self.name,
+            leaks,
+            f"{len(markers)} markers are in none of {read} files ({where})",
+            "files contain secret data in plaintext",
+            read,
+        )
 
 
 def _files(evidence: Evidence) -> Iterator[Path]:
@@ -106,13 +108,14 @@ def _holds(path: Path, marker: bytes) -> bool:
 
 @dataclass(frozen=True)
 class EverythingAudited:
-    """Each request that was answered has its line: for every operation with f = audited that is ok there is a response
-    to its path (key) in some audit log. Paths are used once."""
+    """Checks that every successful `audited` operation has a response entry in some audit log.
+
+    Entries are matched by path (the operation's key), which is unique per operation.
+    """
 
     name: str = "everything-audited"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:
-        """See Checker."""
         files = [Path(path) for path in evidence.facts.get(AUDIT_FILES, ())]
         recorded = Counter(path for file in files for path in _responses(file))
         served = [op for op in operations(entries) if op.invoke.f == "audited" and op.outcome == "ok"]
@@ -120,9 +123,12 @@ class EverythingAudited:
             {"entry": op.invoke.index, "path": op.invoke.key} for op in served if not recorded[op.invoke.key]
         ]
         return verdict(
-            self.name, missing, f"{len(served)} responses have audit entries in {len(files)} logs",
-            "responses have no entry in any audit log", len(served),
-        )  # fmt: skip
+            self.name,
+            missing,
+            f"{len(served)} responses have audit entries in {len(files)} logs",
+            "responses have no entry in any audit log",
+            len(served),
+        )
 
 
 def _responses(file: Path) -> Iterator[str]:
@@ -132,29 +138,28 @@ def _responses(file: Path) -> Iterator[str]:
                 try:
                     entry = json.loads(line)
                 except ValueError:
-                    continue  # the last line of a node that was killed
+                    continue  # the truncated last line of a killed node
                 if entry.get("type") == "response" and not entry.get("error"):
                     yield str(entry["request"]["path"])
 
 
 @dataclass(frozen=True)
 class Recovers:
-    """After everything is healed, clients of every key or node are served within `within_s` real seconds."""
+    """Checks that a write succeeds within `within_s` real seconds after healing begins."""
 
     within_s: float
     name: str = "recovers"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         took_s = serving_after_healing_s(entries)
         if took_s is None:
             return Verdict(self.name, False, "no request succeeded after all faults were healed")
-        summary = f"served {took_s:.2f} s after healing; {self.within_s:g} s are allowed"
+        summary = f"first write succeeded {took_s:.2f} s after healing; the limit is {self.within_s:g} s"
         return Verdict(self.name, took_s <= self.within_s, summary)
 
 
 def serving_after_healing_s(entries: Sequence[Entry]) -> float | None:
-    """Seconds from the beginning of healing to the first write that a client began later and that was done."""
+    """Return the seconds from the start of healing until a write invoked after that succeeded."""
     healing = next((e for e in entries if e.process == "runner" and e.f == "phase" and e.value == "healing"), None)
     if healing is None:
         return None

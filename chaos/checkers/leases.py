@@ -1,11 +1,12 @@
-"""Leases: none ends before its time unless somebody ended it, and none outlives its time by more than the bound.
+"""Checks that no lease expires early unless it is revoked, and that none outlives its TTL by more than a bound.
 
-The bound is one of time in which somebody could take leases back: time without an unsealed leader does not count, nor
-does the grace at the beginning of each leadership, as the monitor saw them.
+The bound counts only time in which leases could be revoked. It excludes time without an unsealed leader and the grace
+period at the start of each leadership, as observed by the monitor.
 
-The workload records, with the lease's name as key: f = lease (details: ttl_s) and renew (details: ttl_s), whose time
-counts from somewhere between invoke and completion; end (somebody revoked it); probe (value: whether what was leased
-still works).
+The workload records these operations, with the lease's name as the key:
+`lease` and `renew` (details: ttl_s): the TTL starts at some point between invoke and completion.
+`end`: a revocation.
+`probe`: the value says whether the leased credential still works.
 """
 
 from __future__ import annotations
@@ -20,33 +21,35 @@ from holdfast.chaos.history import MONITOR, Entry, Operation, operations
 _S = 1e9
 
 _SILENT_S = 2.0
-"""A leader that said nothing for so long may have been none meanwhile, in seconds."""
+"""A leader that did not respond for this many seconds may have lost leadership in between."""
 
 
 @dataclass
 class _Lease:
-    """Times in ns. until_least: it must live until then. until_most: it may live until then; both by its grants."""
+    """Bounds on a lease's lifetime, in ns. until_least, until_most: the earliest and latest possible expiry."""
 
     until_least: float = 0.0
     until_most: float = 0.0
     ended_least: float = float("inf")
-    """The earliest moment at which somebody may have ended it."""
+    """The earliest time at which the lease may have been revoked."""
     ended_most: float = float("inf")
-    """The moment from which on somebody had ended it for certain."""
+    """The time by which the lease had definitely been revoked."""
     probes: list[Operation] = field(default_factory=list)
 
 
 @dataclass(frozen=True)
 class LeasesKeepTime:
-    """bound_s: how much longer than its time a lease may live while a node leads, grace_s: how long a node that begins
-    to lead ends none because of time (real seconds), as the documentation promises."""
+    """Checks lease expiry against the documented limits, in real seconds.
+
+    bound_s: how long a lease may outlive its TTL while there is a leader.
+    grace_s: how long a new leader waits before it expires leases.
+    """
 
     bound_s: float
     grace_s: float = 15.0
     name: str = "leases-keep-time"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         leases, led = _leases(entries), _led(entries, self.grace_s * _S)
         wrong: list[object] = []
         looked_at = 0
@@ -62,9 +65,12 @@ class LeasesKeepTime:
                 elif not alive and ended < min(lease.until_least, lease.ended_least):
                     wrong.append({"lease": key, "entry": probe.invoke.index, "lost": True})
         return verdict(
-            self.name, wrong, f"{len(leases)} leases expired on time", "times a lease was lost or outlived its TTL",
+            self.name,
+            wrong,
+            f"{len(leases)} leases expired on time",
+            "times a lease was lost or outlived its TTL",
             looked_at,
-        )  # fmt: skip
+        )
 
 
 def _leases(entries: Sequence[Entry]) -> dict[str, _Lease]:
@@ -78,7 +84,7 @@ def _leases(entries: Sequence[Entry]) -> dict[str, _Lease]:
                 lease.until_least = max(lease.until_least, invoke.time_ns + ttl)
                 lease.until_most = max(lease.until_most, done.time_ns + ttl)
             elif operation.outcome == "info" and invoke.f == "renew":
-                lease.until_most = float("inf")  # it may have been renewed, nobody knows when
+                lease.until_most = float("inf")  # it may have been renewed at an unknown time
         elif invoke.f == "end" and invoke.key in leases and operation.outcome != "fail":
             lease = leases[invoke.key]
             lease.ended_least = min(lease.ended_least, invoke.time_ns)
@@ -90,7 +96,7 @@ def _leases(entries: Sequence[Entry]) -> dict[str, _Lease]:
 
 
 def _led(entries: Sequence[Entry], grace_ns: float) -> list[tuple[float, float]]:
-    """When a node led unsealed, without the grace at each beginning; always, when nobody watched the nodes."""
+    """Return the intervals with an unsealed leader, minus each grace period; all time if nothing was monitored."""
     led: list[tuple[float, float]] = []
     watched, leader, highest, since, seen = False, ("", -1), -1, 0.0, 0.0
     for entry in entries:
@@ -110,5 +116,5 @@ def _led(entries: Sequence[Entry], grace_ns: float) -> list[tuple[float, float]]
 
 
 def _overlap(spans: Sequence[tuple[float, float]], begin: float, end: float) -> float:
-    """How much of the time between two moments is in the spans."""
+    """Return how much of the interval from `begin` to `end` the spans cover."""
     return sum(max(0.0, min(end, to) - max(begin, since)) for since, to in spans) if begin < end else 0.0

@@ -1,6 +1,6 @@
-"""Registers over KV v2 are linearizable: all that clients saw of each key has one order that contradicts nobody's time.
+"""Checks that KV v2 registers are linearizable: each key's operations have a total order consistent with real time.
 
-Keys are independent, so each is checked alone (locality: Herlihy and Wing 1990, theorem 1).
+Keys are independent, so each is checked separately (locality: Herlihy and Wing 1990, theorem 1).
 """
 
 from __future__ import annotations
@@ -14,22 +14,21 @@ from holdfast.chaos.checkers.versioned_register import refute
 from holdfast.chaos.history import Entry
 
 SHOWN_MAX = 20
-"""How many keys that are wrong a verdict names."""
+"""The maximum number of violating keys that a verdict lists."""
 
 
 @dataclass(frozen=True)
 class Linearizable:
-    """Reads, writes and check-and-set of every key (f = read, write, cas)."""
+    """Checks the reads, writes and check-and-set operations of every key (f = read, write, cas)."""
 
     name: str = "linearizable"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         keys = by_key(entries)
         wrong = {key: violation for key, steps in keys.items() if (violation := refute(steps)) is not None}
         operations = sum(map(len, keys.values()))
         if not operations:
-            return Verdict(self.name, None, "there is no operation on a register in the history")
+            return Verdict(self.name, None, "the history has no register operations")
         if not wrong:
             return Verdict(self.name, True, f"{operations} operations on {len(keys)} keys are linearizable")
         key, violation = next(iter(wrong.items()))

@@ -1,4 +1,4 @@
-"""The figures of a report."""
+"""The measures shown in a report."""
 
 from __future__ import annotations
 
@@ -17,13 +17,12 @@ WRITES = ("write", "cas", "audited", "lease")
 
 @dataclass(frozen=True)
 class Figure:
-    """A measure by a function of the history."""
+    """A measure defined by a function of the history."""
 
     name: str
     of: Callable[[Sequence[Entry]], float | int | str | None]
 
     def measure(self, entries: Sequence[Entry], evidence: Evidence) -> float | int | str | None:  # noqa: ARG002
-        """See Measure."""
         return self.of(entries)
 
 
@@ -35,12 +34,12 @@ def _count(outcome: str | None) -> Callable[[Sequence[Entry]], int]:
 
 
 def phase_ns(entries: Sequence[Entry], phase: str) -> int | None:
-    """When a phase of the run began."""
+    """Return the time at which a phase of the run began."""
     return next((e.time_ns for e in entries if e.process == "runner" and e.f == "phase" and e.value == phase), None)
 
 
 def unavailable_s(entries: Sequence[Entry]) -> float | None:
-    """The longest time within faults and healing in which no write of any client was done, in real seconds."""
+    """Return the longest time without a successful write during the faults and healing phases, in real seconds."""
     begin, end = phase_ns(entries, "faults"), phase_ns(entries, "final")
     if begin is None:
         return None
@@ -61,7 +60,7 @@ def unavailable_s(entries: Sequence[Entry]) -> float | None:
 
 
 def time_to_seal_s(entries: Sequence[Entry]) -> float | None:
-    """From the first fault to the first node that says it is sealed, in real seconds; None when none ever was."""
+    """Return the real seconds from the first fault until a node reported being sealed, or None if none did."""
     begin = phase_ns(entries, "faults")
     for entry in entries:
         if begin is None or entry.time_ns < begin:
@@ -72,20 +71,20 @@ def time_to_seal_s(entries: Sequence[Entry]) -> float | None:
     else:
         return None
     for entry in entries:
-        said = entry.value if entry.process == "monitor" and entry.time_ns > first else None
-        if isinstance(said, dict) and said.get("sealed") is True:
+        state = entry.value if entry.process == "monitor" and entry.time_ns > first else None
+        if isinstance(state, dict) and state.get("sealed") is True:
             return round((entry.time_ns - first) / 1e9, 2)
     return None
 
 
 def refusals(entries: Sequence[Entry]) -> str:
-    """How many operations failed, or may have, by the class of the error."""
+    """Summarize the failed and indeterminate operations by error class."""
     counts = Counter(entry.error for entry in entries if entry.op is not None and entry.type != "ok" and entry.error)
     return ", ".join(f"{name} {count}" for name, count in counts.most_common()) or "none"
 
 
 def latency_ms(share: float) -> Callable[[Sequence[Entry]], float | None]:
-    """A percentile (nearest rank) of the latencies of what was done, in milliseconds."""
+    """Return a function that computes a latency percentile (nearest rank) of successful operations, in ms."""
 
     def of(entries: Sequence[Entry]) -> float | None:
         took = sorted(
@@ -98,8 +97,8 @@ def latency_ms(share: float) -> Callable[[Sequence[Entry]], float | None]:
 
 def _wrong(checker: NothingLost | NothingStale) -> Callable[[Sequence[Entry]], int]:
     def count(entries: Sequence[Entry]) -> int:
-        found = checker.check(entries, Evidence(Path(), {})).details.get("count", 0)
-        return int(found)
+        violations = checker.check(entries, Evidence(Path(), {})).details.get("count", 0)
+        return int(violations)
 
     return count
 
@@ -123,4 +122,4 @@ P50 = Figure("p50_ms", latency_ms(0.50))
 P99 = Figure("p99_ms", latency_ms(0.99))
 
 ALWAYS = (OPERATIONS, DONE, FAILED, UNKNOWN, UNAVAILABLE, TIME_TO_SEAL, TIME_TO_SERVE, LOST, STALE, P50, P99)
-"""What every report has."""
+"""The measures that every report includes."""

@@ -1,4 +1,4 @@
-"""What a history says about registers over KV v2, key by key."""
+"""Extracts the operations on each KV v2 register from a history."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _KNOWN = {"ok": Known.DONE, "fail": Known.NOT_DONE, "info": Known.UNKNOWN}
 
 
 def by_key(entries: Sequence[Entry]) -> dict[str, list[Step]]:
-    """The operations on each register, in the order in which they began. Times are nanoseconds."""
+    """Return each register's operations in order of invocation. Times are in nanoseconds."""
     keys: dict[str, list[Step]] = {}
     for operation in operations(entries):
         if operation.invoke.f in _ACTS:
@@ -22,7 +22,7 @@ def by_key(entries: Sequence[Entry]) -> dict[str, list[Step]]:
 
 
 def step_of(operation: Operation) -> Step:
-    """An operation with f = read, write or cas as the checkers see it."""
+    """Convert an operation with f = read, write or cas to a register step."""
     invoke, done = operation.invoke, operation.done
     act, known = _ACTS[invoke.f], _KNOWN[operation.outcome]
     returned_ns = operation.returned_ns

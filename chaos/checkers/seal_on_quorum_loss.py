@@ -1,4 +1,4 @@
-"""Nodes that have lost their quorum drop their keys in time."""
+"""Checks that nodes seal in time after losing quorum."""
 
 from __future__ import annotations
 
@@ -10,22 +10,24 @@ from holdfast.chaos.checkers.simple import verdict
 from holdfast.chaos.history import MONITOR, Entry
 
 SLACK_S = 5.0
-"""How much later a node may be seen sealed: until it knows that it has no leader, and until it is asked again."""
+"""The extra seconds allowed for a node to notice that it has no leader, and for the monitor to poll it."""
 
 
 @dataclass(frozen=True)
 class SealsInTime:
-    """No node says for longer than the grace that it knows no leader, and is unsealed all the while.
+    """Checks that no node stays unsealed without a known leader for longer than the grace period.
 
-    A node that knows no leader is in contact with no quorum: a leader without one steps down at once, a candidate with
-    one is elected. grace_s: `seal.quorum_loss_grace`, in real seconds."""
+    A node that knows no leader has no contact with a quorum: a leader without a quorum steps down immediately, and a
+    candidate with a quorum is elected.
+
+    grace_s: `seal.quorum_loss_grace`, in real seconds.
+    """
 
     grace_s: float
     slack_s: float = SLACK_S
     name: str = "seals-in-time"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         bound_ns = (self.grace_s + self.slack_s) * 1e9
         alone_since: dict[str, int] = {}
         keyed_since: dict[str, int] = {}
@@ -35,7 +37,7 @@ class SealsInTime:
             if entry.process != MONITOR or entry.f != "state" or not isinstance(entry.value, dict):
                 continue
             node, now = entry.node, entry.time_ns
-            if entry.value.get("sealed") is None or entry.value.get("leader"):  # down, or in contact
+            if entry.value.get("sealed") is None or entry.value.get("leader"):  # down, or knows a leader
                 alone_since.pop(node, None)
                 keyed_since.pop(node, None)
                 continue
@@ -48,7 +50,9 @@ class SealsInTime:
                 wrong[node, held] = round((now - held) / 1e9, 1)
         shown = [{"node": node, "kept_keys_s": seconds} for (node, _), seconds in wrong.items()]
         return verdict(
-            self.name, shown, f"{len(looked_at)} times a node without a quorum had sealed itself in time",
+            self.name,
+            shown,
+            f"{len(looked_at)} times a node without a quorum had sealed itself in time",
             f"times a node kept its keys for longer than {self.grace_s + self.slack_s:g} s without a quorum",
             len(looked_at),
-        )  # fmt: skip
+        )

@@ -1,5 +1,4 @@
-"""Properties that need no search: each is a plain reading of the history, so that a mistake in one checker is not a
-mistake in all of them."""
+"""Checkers that scan the history directly. They are independent, so that a bug in one does not affect all."""
 
 from __future__ import annotations
 
@@ -16,7 +15,7 @@ SHOWN_MAX = 20
 
 
 def verdict(name: str, wrong: Sequence[object], fine: str, broken: str, looked_at: int) -> Verdict:
-    """A verdict that names some of what is wrong. Looking at nothing decides nothing."""
+    """Return a verdict that lists the first violations. It is undecided if nothing was checked."""
     if wrong:
         return Verdict(name, False, f"{len(wrong)} {broken}", {"shown": list(wrong[:SHOWN_MAX]), "count": len(wrong)})
     return Verdict(name, True if looked_at else None, fine if looked_at else "the history has no operations to check")
@@ -24,13 +23,14 @@ def verdict(name: str, wrong: Sequence[object], fine: str, broken: str, looked_a
 
 @dataclass(frozen=True)
 class NothingLost:
-    """Every acknowledged write is there in the final reads: the version that was read last is not below it, and whoever
-    read its version, then or ever, saw its value."""
+    """Checks that no acknowledged write is lost.
+
+    The final read of the key must return at least the write's version, and every read of that version its value.
+    """
 
     name: str = "nothing-lost"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         finals = {entry.index for entry in entries if entry.type == "invoke" and entry.process.startswith(FINAL)}
         lost: list[object] = []
         looked_at = 0
@@ -67,12 +67,11 @@ class NothingLost:
 
 @dataclass(frozen=True)
 class NothingStale:
-    """No read, and no write, that began after a version was acknowledged or seen gives an older one."""
+    """Checks that no operation returns a version older than one acknowledged or observed before it began."""
 
     name: str = "nothing-stale"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         stale: list[object] = []
         looked_at = 0
         for key, steps in by_key(entries).items():
@@ -89,7 +88,7 @@ class NothingStale:
 
 
 def _newest_by_end(done: Iterable[Step]) -> list[tuple[float, int]]:
-    """When each operation ended, and the newest version that any client knew by then."""
+    """Return each operation's completion time with the newest version that any client knew by then."""
     newest, known = 0, []
     for step in sorted(done, key=lambda step: step.returned):
         newest = max(newest, step.version)
@@ -99,14 +98,15 @@ def _newest_by_end(done: Iterable[Step]) -> list[tuple[float, int]]:
 
 @dataclass(frozen=True)
 class NothingSealed:
-    """No node that said it was sealed, and still said so the next time, answered a request in between. Clients must ask
-    one node each (`Entry.node`)."""
+    """Checks that no node served a request between two consecutive reports of being sealed.
+
+    Each client must send its requests to a single node (`Entry.node`).
+    """
 
     name: str = "nothing-from-sealed-nodes"
     served: tuple[str, ...] = ("read", "write", "cas", "list", "delete")
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         spans = sealed_spans(entries)
         begun = {entry.index: entry for entry in entries if entry.type == "invoke"}
         wrong: list[object] = []
@@ -129,7 +129,7 @@ class NothingSealed:
 
 
 def sealed_spans(entries: Sequence[Entry]) -> dict[str, list[tuple[int, int]]]:
-    """For each node the times (ns) from one statement that it is sealed to the next, when that says so too."""
+    """Return, per node, the intervals (ns) between consecutive reports of being sealed."""
     spans: dict[str, list[tuple[int, int]]] = {}
     since: dict[str, int] = {}
     for entry in entries:
@@ -146,12 +146,11 @@ def sealed_spans(entries: Sequence[Entry]) -> dict[str, list[tuple[int, int]]]:
 
 @dataclass(frozen=True)
 class RevokedStaysRevoked:
-    """A token is never accepted after its revocation was acknowledged (f = use, revoke; key = the token's name)."""
+    """Checks that no token is accepted after its revocation was acknowledged (f = use, revoke; key = token name)."""
 
     name: str = "revoked-stays-revoked"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         revoked: dict[str, int] = {}
         for entry in entries:
             if entry.f == "revoke" and entry.type == "ok":
@@ -160,10 +159,16 @@ class RevokedStaysRevoked:
         wrong: list[object] = [
             {"entry": entry.index, "token": entry.key, "node": entry.node}
             for entry in entries
-            if entry.type == "ok" and entry.f == "use" and entry.op is not None
-            and entry.key in revoked and begun[entry.op].time_ns > revoked[entry.key]
-        ]  # fmt: skip
+            if entry.type == "ok"
+            and entry.f == "use"
+            and entry.op is not None
+            and entry.key in revoked
+            and begun[entry.op].time_ns > revoked[entry.key]
+        ]
         return verdict(
-            self.name, wrong, f"{len(revoked)} revoked tokens were not accepted again",
-            "times a revoked token was accepted", len(revoked),
-        )  # fmt: skip
+            self.name,
+            wrong,
+            f"{len(revoked)} revoked tokens were not accepted again",
+            "times a revoked token was accepted",
+            len(revoked),
+        )

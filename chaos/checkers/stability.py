@@ -18,7 +18,6 @@ class NoElection:
     name: str = "no-election"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         before, after = _states_around(entries, self.fault)
         if not before:
             return Verdict(self.name, None, f"no node reported its term before: {self.fault}")
@@ -27,9 +26,12 @@ class NoElection:
             {"term": new} for new in sorted({state.value["term"] for state in after if state.value["term"] > term})
         ]
         return verdict(
-            self.name, newer, f"the term stayed {term} during and after: {self.fault}",
-            f"new terms during or after: {self.fault}", len(after),
-        )  # fmt: skip
+            self.name,
+            newer,
+            f"the term stayed {term} during and after: {self.fault}",
+            f"new terms during or after: {self.fault}",
+            len(after),
+        )
 
 
 @dataclass(frozen=True)
@@ -41,15 +43,17 @@ class NoSeal:
     name: str = "no-seal"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:
-        """See Checker."""
         _, after = _states_around(entries, self.fault)
         sealed: list[object] = [{"node": node} for node in sorted({e.node for e in after if e.value["sealed"]})]
         if not sealed and (silent := sorted(evidence.nodes.keys() - {state.node for state in after})):
             return Verdict(self.name, None, f"no state from {', '.join(silent)}")
         return verdict(
-            self.name, sealed, f"every node stayed unsealed during and after: {self.fault}",
-            f"nodes were sealed during or after: {self.fault}", len(after),
-        )  # fmt: skip
+            self.name,
+            sealed,
+            f"every node stayed unsealed during and after: {self.fault}",
+            f"nodes were sealed during or after: {self.fault}",
+            len(after),
+        )
 
 
 def _states_around(entries: Sequence[Entry], fault: str) -> tuple[list[Entry], list[Entry]]:

@@ -1,4 +1,4 @@
-"""What nearly every scenario holds a cluster to."""
+"""The default checkers, used by nearly every scenario."""
 
 from __future__ import annotations
 
@@ -11,9 +11,13 @@ RECOVERY_S = 20.0
 
 
 def safe(*more: Checker, within_s: float = RECOVERY_S, may_end: frozenset[str] | None = frozenset()) -> list[Checker]:
-    """Everything that holds whatever is done to a cluster: what clients saw is linearizable, nothing acknowledged is
-    lost, nothing stale, nothing from sealed nodes, nothing readable on disk; the replicas are the same in the end,
-    and clients are served again. may_end: nodes that are expected to stop themselves; None for any."""
+    """Return the checkers for the invariants that hold under any fault, followed by `more`.
+
+    The history is linearizable, no acknowledged write is lost, no response is stale or comes from a sealed node, no
+    secret is stored in plaintext, the replicas converge, and the cluster recovers.
+
+    may_end: nodes that are expected to exit on their own; None allows any.
+    """
     checks: list[Checker] = [
         Linearizable(),
         NothingLost(),

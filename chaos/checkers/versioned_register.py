@@ -1,11 +1,10 @@
-"""Whether what clients of one versioned register saw can be explained, exactly and in O(n log n).
+"""An exact O(n log n) linearizability check for one versioned register.
 
-Every write of KV v2 is answered with its version, and every read with the version it saw. That fixes the order of the
-writes: version v comes after version v - 1. What is left to check is that this order contradicts no client's own time,
-and that every version that was reported to nobody has a write whose outcome is unknown to have come from. Values are
-unique.
+In KV v2 every write returns its version and every read returns the version it saw. This fixes the order of writes:
+version v follows version v - 1. It remains to check that this order is consistent with real time, and that each version
+that no client observed can be attributed to a write with an unknown outcome. Values are unique.
 
-Without versions the question is NP-complete (Gibbons and Korach 1997); `tests/support/wgl.py` is the search for that.
+Without versions the problem is NP-complete (Gibbons and Korach 1997); `tests/support/wgl.py` implements that search.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from dataclasses import dataclass
 
 
 class Act(enum.Enum):
-    """What was asked."""
+    """The kind of a register operation."""
 
     READ = "read"
     WRITE = "write"
@@ -25,7 +24,7 @@ class Act(enum.Enum):
 
 
 class Known(enum.Enum):
-    """What became of it."""
+    """The outcome of a register operation."""
 
     DONE = "done"
     NOT_DONE = "not done"
@@ -36,10 +35,10 @@ class Known(enum.Enum):
 class Step:
     """One operation on the register.
 
-    index: of its invoke in the history.
-    called, returned: times in one unit; returned is infinite while nobody was told.
-    version, value: what a read saw (0, None: nothing was there); what a write that is done was answered, and wrote.
-    expected: the version that a CAS asked for.
+    index: the index of its invoke in the history.
+    called, returned: times in the same unit; `returned` is infinite if the outcome is unknown.
+    version, value: what a read returned (0, None if absent), or the version a write returned and the value it wrote.
+    expected: the version that a CAS expected.
     """
 
     index: int
@@ -54,7 +53,7 @@ class Step:
 
 @dataclass(frozen=True)
 class Violation:
-    """Why the history of a register cannot be. indices: of the operations that show it."""
+    """The reason why a register's history is not linearizable. indices: the operations involved."""
 
     reason: str
     indices: Sequence[int]
@@ -67,7 +66,7 @@ class _Refuted(Exception):
 
 
 def refute(steps: Iterable[Step]) -> Violation | None:
-    """Why no order of the operations explains what was seen; None when one does."""
+    """Return a violation if no order of the operations explains the results, otherwise None."""
     try:
         _Register([step for step in steps if not (step.act is Act.READ and step.known is not Known.DONE)]).check()
     except _Refuted as refuted:
@@ -106,7 +105,7 @@ class _Register:
         self._respect_time()
 
     def _explain(self, read: Step) -> None:
-        """The write that a read saw; of one with an unknown outcome it is known from now on."""
+        """Attribute a read to a write. If that write's outcome was unknown, treat it as applied from now on."""
         if read.version == 0:
             if read.value is not None:
                 raise _Refuted("a value was read from a register that has no version", read)
@@ -117,7 +116,7 @@ class _Register:
             if write is None:
                 if (failed := self._failed.get(read.value)) is not None:
                     raise _Refuted("a read returned a value whose write had definitely failed", failed, read)
-                raise _Refuted(f"version {read.version} was read with a value that nobody wrote", read)
+                raise _Refuted(f"version {read.version} was read with a value that was never written", read)
             if write.act is Act.CAS and write.expected != read.version - 1:
                 raise _Refuted(f"a cas on version {write.expected} created version {read.version}", write, read)
             self._writes[read.version] = write
@@ -127,10 +126,11 @@ class _Register:
             raise _Refuted(f"version {read.version} was read before it was written", read, write)
 
     def _fill_gaps(self) -> None:
-        """Each version that was reported to nobody needs a write of its own, called before any later version was seen.
+        """Assign each unobserved version its own write, invoked before any later version was observed.
 
-        Those limits grow with the version, so that giving each gap the earliest write that is left is exact. A cas
-        fits one version only and is taken first."""
+        These deadlines increase with the version, so greedily assigning the earliest remaining write is exact. A CAS
+        fits only one version and is preferred.
+        """
         top = max([0, *self._writes, *(read.version for read in self._reads)])
         limits: dict[int, Step | None] = {}
         ends = self._earliest_ends()
@@ -158,7 +158,7 @@ class _Register:
                 raise _Refuted(f"no operation can have written version {version}", *([] if limit is None else [limit]))
 
     def _earliest_ends(self) -> dict[int, Step]:
-        """The operation on each version that ended first."""
+        """Return, per version, the operation that completed first."""
         ends = dict(self._writes)
         for read in self._reads:
             if read.version not in ends or read.returned < ends[read.version].returned:
@@ -166,7 +166,7 @@ class _Register:
         return ends
 
     def _latest_starts(self) -> dict[int, Step]:
-        """The operation on each version that began last."""
+        """Return, per version, the operation that was invoked last."""
         starts = dict(self._writes)
         for read in self._reads:
             if read.version not in starts or read.called > starts[read.version].called:
@@ -174,15 +174,15 @@ class _Register:
         return starts
 
     def _respect_time(self) -> None:
-        """No operation on a version had ended before one on an earlier version began."""
+        """Check that no operation on a version completed before an operation on an earlier version began."""
         starts, ends = self._latest_starts(), self._earliest_ends()
         latest: Step | None = None
         for version in sorted(starts):
             end = ends[version]
             if latest is not None and end.returned < latest.called:
                 raise _Refuted(
-                    f"version {version} had been seen or written before an operation began that still took place on an "
-                    "earlier version: a stale read, or a write that was lost",
+                    f"an operation took effect on an earlier version although it began after version {version}"
+                    " had been read or written: a stale read, or a write that was lost",
                     end,
                     latest,
                 )

@@ -1,1 +1,1 @@
-"""Drills: an incident on a throw-away cluster, and the time that people need for their part of it."""
+"""Drills: stage an incident on a disposable cluster and measure how long operators take to resolve it."""

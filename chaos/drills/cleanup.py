@@ -1,6 +1,6 @@
-"""Removes a folder once the process that started this one has ended: `janitor.py FOLDER`, a pipe as standard input.
+"""Removes a folder after the parent process exits. Usage: `cleanup.py FOLDER`, with a pipe as standard input.
 
-It is run by its path, isolated, so nothing may be imported here but the standard library.
+It runs by path in isolated mode, so it may import only the standard library.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 TRIES = 100
-"""Processes that still end may write into the folder; there are 0.1 s between two tries."""
+"""The number of attempts, 0.1 s apart: processes that are still exiting may write to the folder."""
 
 
 def tidy(folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""The `holdfast` of a drill: the ordinary command, which speaks to the drill's nodes only and is timed."""
+"""The `holdfast` command in a drill: the normal CLI, restricted to the drill's nodes, with each command timed."""
 
 from __future__ import annotations
 
@@ -22,34 +22,34 @@ from holdfast.client.cli.main import cli, run
 from holdfast.client.grpc_errors import LocalError
 
 ERROR_BYTES_MAX = 4096
-"""So much of an error is kept; a pipe holds it without anybody reading."""
+"""The maximum recorded length of an error. It fits in a pipe's buffer, so the writer never blocks."""
 
 
 class DrillApp(App):
-    """What commands see of the outside world in a drill: its own cluster, and no other."""
+    """The CLI's context in a drill, which can reach only the drill's cluster."""
 
     def config(self, **overrides: Any) -> ClientConfig:
-        """See App. Raises LocalError for a node that is not the drill's."""
-        made = super().config(**overrides)
+        """Return the client configuration. Raises LocalError for an address outside the drill."""
+        config = super().config(**overrides)
         own = Folder(Path(self.environment[FOLDER]))
-        if strangers := sorted(set(made.targets) - own.addresses()):
+        if foreign := sorted(set(config.targets) - own.addresses()):
             raise LocalError(
-                f"{', '.join(strangers)} is no node of this drill, and nothing was sent there. A drill touches its own "
-                "nodes only; for another cluster use a terminal that takes no part in it.",
+                f"{', '.join(foreign)} is not a node of this drill, so nothing was sent. To reach another"
+                " cluster, use a terminal outside the drill.",
                 field="addresses",
             )
-        return made
+        return config
 
 
 def beyond(said: str) -> bool:
-    """Whether a command, by its `words`, changes this machine, not the cluster: there may be a real node on it."""
+    """Return whether a command, given as its `words`, modifies this machine, which may host a real node."""
     parts = said.split()
     names = " ".join(part for part in parts if not part.startswith("-"))
     return names in ("operator raft recover apply", "server") or "-join-token" in parts
 
 
 class Heard:
-    """Standard error, which copies the first error to a second listener: a file descriptor."""
+    """Wraps standard error and copies the first error message to the file descriptor `listener`."""
 
     def __init__(self, stream: TextIO, listener: int) -> None:
         self._stream = stream
@@ -57,7 +57,6 @@ class Heard:
         self._told = False
 
     def write(self, text: str) -> int:
-        """See TextIO."""
         if not self._told and str(text).startswith("Error: "):
             self._told = True
             os.write(self._listener, text.splitlines()[0].removeprefix("Error: ").encode()[:ERROR_BYTES_MAX])
@@ -68,43 +67,43 @@ class Heard:
 
 
 def words(arguments: Sequence[str]) -> str:
-    """The names of the command and of its flags. What is neither, a value or a mistake, may be a secret."""
+    """Return only the command and flag names. Values and unrecognized arguments may be secrets."""
     vocabulary = Vocabulary.of(cli)
-    said: list[str] = []
+    names: list[str] = []
     command: click.Command = cli
     for argument in normalize(arguments, vocabulary):
         flag = argument.lstrip("-").partition("=")[0]
         if argument.startswith("-") and (flag in vocabulary.valued or flag in vocabulary.switches):
-            said.append(f"-{flag}")
+            names.append(f"-{flag}")
         elif isinstance(command, Group) and (part := command.part(argument)) is not None:
             command = part
-            said.append(argument)
-    return " ".join(said)
+            names.append(argument)
+    return " ".join(names)
 
 
 def main() -> None:
-    """Carry out the command line, and write down that and when it was given."""
+    """Run the command line, and record its name, timing and result."""
     folder = Folder(Path(os.environ[FOLDER]))
-    said = words(sys.argv[1:])
-    hears, tells = os.pipe()
+    command = words(sys.argv[1:])
+    read_fd, write_fd = os.pipe()
     began_s = time.monotonic()
-    # In a process of its own, because some commands replace theirs by the node's.
+    # Fork, because some commands replace their process with the node's.
     if (child := os.fork()) == 0:
-        sys.stderr = Heard(sys.stderr, tells)
-        if beyond(said):
+        sys.stderr = Heard(sys.stderr, write_fd)
+        if beyond(command):
             click.echo(
-                f"Error: `holdfast {said}` changes this machine and not the drill's cluster. Nothing was done.",
+                f"Error: `holdfast {command}` changes this machine and not the drill's cluster. Nothing was done.",
                 err=True,
             )
             sys.exit(EXIT_LOCAL)
         code = run(sys.argv[1:], DrillApp(home=folder.home))
         sys.exit(code if code >= 0 else 128 - code)
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the child is interrupted, and says so
-    os.close(tells)
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the child handles and reports the interrupt
+    os.close(write_fd)
     code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    error = os.read(hears, ERROR_BYTES_MAX).decode(errors="replace")
+    error = os.read(read_fd, ERROR_BYTES_MAX).decode(errors="replace")
     if not os.environ.get(UNSEEN):
-        folder.write_typed(Typed(said, began_s, time.monotonic(), code, error))
+        folder.write_typed(Typed(command, began_s, time.monotonic(), code, error))
     sys.exit(code if code >= 0 else 128 - code)
 
 

@@ -1,4 +1,4 @@
-"""What an incident of a drill is, and what is seen of the people and the cluster in it. Data and pure functions."""
+"""Data types for drills: incidents, runbook steps, and observations of the operators and the cluster."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from holdfast.chaos.world import World
 
 @dataclass(frozen=True)
 class Shape:
-    """What a drill has in common with the configured cluster: numbers and settings, never a name, an address or a key.
+    """The settings that a drill copies from the configured cluster; never a name, an address or a key.
 
-    grace_s: `seal.quorum_loss_grace`, in seconds. The others are as in a node's configuration."""
+    grace_s: `seal.quorum_loss_grace`, in seconds. The other fields are as in a node's configuration.
+    """
 
     nodes: int = 3
     shares: int = 5
@@ -23,7 +24,7 @@ class Shape:
     seal_on_quorum_loss: bool = True
 
     def node_config(self) -> dict[str, Any]:
-        """What every node of the drill has in its configuration. Without unseal providers, `auto` is left to people."""
+        """Return the nodes' configuration. A drill has no unseal providers, so `auto` becomes `manual`."""
         return {
             "cluster_name": "drill",
             "chaos": {"throwaway": True},
@@ -37,9 +38,11 @@ class Shape:
 
 @dataclass(frozen=True)
 class Typed:
-    """A `holdfast` command that somebody gave. Times are monotonic, in seconds.
+    """A `holdfast` command that an operator ran. Times are monotonic, in seconds.
 
-    words: the names of the command and of its flags, without any value. error: the first line of what it answered."""
+    words: the command and flag names, without values.
+    error: the first line of its error message.
+    """
 
     words: str
     began_s: float
@@ -48,13 +51,13 @@ class Typed:
     error: str = ""
 
     def is_a(self, command: str) -> bool:
-        """Whether it is this command, and was done."""
+        """Return whether this is a successful invocation of `command`."""
         return self.exit_code == 0 and f"{self.words} ".startswith(f"{command} ")
 
 
 @dataclass(frozen=True)
 class NodeSeen:
-    """What a node that answers says of itself. progress: how many shares it was given in the unsealing under way."""
+    """A node's seal status. progress: the number of key shares submitted in the current unseal attempt."""
 
     sealed: bool
     progress: int = 0
@@ -62,8 +65,12 @@ class NodeSeen:
 
 @dataclass(frozen=True)
 class Seen:
-    """Everything at one moment. nodes: those that answer. members: whether each votes and is unsealed; empty while no
-    leader says. served: whether applications are."""
+    """An observation of the drill at one moment.
+
+    nodes: the nodes that respond.
+    members: whether each member is an unsealed voter; empty while no leader reports the members.
+    served: whether the application's requests succeed.
+    """
 
     typed: Sequence[Typed] = ()
     nodes: Mapping[str, NodeSeen] = field(default_factory=dict)
@@ -71,16 +78,18 @@ class Seen:
     served: bool = False
 
     def done(self, command: str) -> bool:
-        """Whether somebody gave this command with success."""
+        """Return whether an operator ran this command successfully."""
         return any(typed.is_a(command) for typed in self.typed)
 
 
 @dataclass(frozen=True)
 class Step:
-    """A part that people have, in the runbook's order.
+    """An operator's step in a runbook.
 
-    name: what was reached, as the report says it. reached: how the drill sees it. command: a line for the drill's
-    shell that does it. `-hint` shows it, and a rehearsal runs it."""
+    name: the milestone, as shown in the report.
+    reached: detects the milestone.
+    command: a shell command that performs the step. `-hint` shows it, and a rehearsal runs it.
+    """
 
     name: str
     reached: Callable[[Seen], bool]
@@ -93,14 +102,14 @@ SERVED = Step("applications are served again", lambda seen: seen.served, "holdfa
 
 @dataclass(frozen=True)
 class Incident:
-    """An incident that can be held.
+    """An incident that a drill can stage.
 
-    minutes: to plan for, with people who do it for the first time.
-    runbook: sections of the pages in docs/.
-    alert: all that people are told.
-    prepare: lines for the drill's shell, run while everything is well.
-    inject: a fault; returns once it shows, with variables for the drill's shell.
-    mishap: lines for the drill's shell that break it, after that.
+    minutes: the time to plan for first-time participants.
+    runbook: the relevant sections of the pages in docs/.
+    alert: the only information that operators receive.
+    prepare: shell commands that run while the cluster is healthy.
+    inject: injects a fault, waits until it takes effect, and returns variables for the drill's shell.
+    mishap: shell commands that break the cluster, run after `inject`.
     """
 
     name: str
@@ -116,5 +125,5 @@ class Incident:
 
     @property
     def stops_applications(self) -> bool:
-        """Whether applications are not served until people have done their part."""
+        """Whether the application is down until the operators resolve the incident."""
         return SERVED in self.steps

@@ -1,4 +1,4 @@
-"""One drill: a cluster is made, an incident happens to it, people end it, and everything is gone afterwards."""
+"""Runs one drill: creates a cluster, stages an incident, lets operators resolve it, and removes everything."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from holdfast.client import Client, errors
 from holdfast.client.operator_results import PeerList, SealStatus
 from holdfast.client.parent_watch import kill_on_exit
 
-# What the drill sees of its cluster: the nodes' own words, and an application that reads and writes all the while.
+# The drill observes its cluster through the nodes' status and an application that keeps reading and writing.
 
 ORDERS = {"database": "postgres://shop@db.example/orders", "password": "only-of-a-drill"}
-"""What the application reads; `secret/shop/orders`."""
+"""The secret that the application reads, at `secret/shop/orders`."""
 
 
 class Watch:
-    """Looks when it is asked to. Every look ends within a few seconds."""
+    """Observes the cluster on demand. Each observation takes at most a few seconds."""
 
     def __init__(self, cluster: ChaosCluster, folder: Folder) -> None:
         self._cluster = cluster
@@ -42,7 +42,7 @@ class Watch:
             client.kv.put("shop/orders", ORDERS)
 
     def look(self) -> Seen:
-        """Everything as it is now."""
+        """Return the current state of the cluster and the commands run so far."""
         statuses: Mapping[str, SealStatus] = self._cluster.ask_all(lambda client: client.sys.seal_status())
         return Seen(
             typed=self._folder.typed(),
@@ -52,7 +52,7 @@ class Watch:
         )
 
     def close(self) -> None:
-        """Look no more."""
+        """Close the application's client."""
         self._application.close()
 
     def _members(self) -> Mapping[str, bool]:
@@ -63,7 +63,7 @@ class Watch:
         return {peer.node_id: peer.voter and peer.eligible for peer in latest.peers}
 
     def _served(self) -> bool:
-        """Whether the application finds its secret as it was, and can write."""
+        """Return whether the application can read its original secret and can write."""
         with contextlib.suppress(errors.HoldfastError):
             if self._application.kv.get("shop/orders").data == ORDERS:
                 self._application.kv.put("shop/last-order", {"number": "1"})
@@ -72,15 +72,15 @@ class Watch:
 
 
 SERVES_S = 60.0
-"""How long the new cluster may take to serve, an incident to show, and a step of a rehearsal to have its effect."""
+"""The timeout, in seconds, for the new cluster to serve, and for an incident or a rehearsed step to take effect."""
 
 LOOKS_EVERY_S = 0.3
 DRILL_S_MAX = 8 * 3600.0
-"""A drill that was forgotten ends by itself."""
+"""An abandoned drill ends after this many seconds."""
 
 
 class Drill:
-    """say: prints a line for people. answers: where the shell's output goes; None for this process's own."""
+    """One drill. say: prints a line to the operator. answers: the shell's output descriptor; None to inherit."""
 
     def __init__(
         self, incident: Incident, shape: Shape, folder: Folder, say: Callable[[str], None], answers: int | None
@@ -88,9 +88,10 @@ class Drill:
         self._incident, self._shape, self._folder, self._say, self._answers = incident, shape, folder, say, answers
 
     def hold(self, *, rehearse: bool) -> tuple[dict[str, Any], str]:
-        """All of it, until people leave the shell; the report for programs, and for people.
+        """Run the drill until the operator exits the shell. Return the report as data and as text.
 
-        Raises FaultError, HostError and ClusterError when the cluster or the incident could not be made."""
+        Raises FaultError, HostError or ClusterError if the cluster or the incident cannot be set up.
+        """
         with self._world() as (world, cluster):
             watch = Watch(cluster, self._folder)
             try:
@@ -124,7 +125,7 @@ class Drill:
                     cluster,
                 )
             finally:
-                cluster.kill(*cluster.nodes)  # nothing of them is kept
+                cluster.kill(*cluster.nodes)  # their data is discarded anyway
                 cluster.close()
 
     def _bring_up(self, cluster: ChaosCluster) -> None:
@@ -153,7 +154,7 @@ class Drill:
         self._folder.write_environment({"HOLDFAST_ADDR": ",".join(addresses), **numbered, **names}, addresses)
 
     def _break(self, world: World, cluster: ChaosCluster, watch: Watch) -> None:
-        """Return once the incident shows."""
+        """Stage the incident and wait until it takes effect."""
         self._say(
             "The cluster serves an application, the shop. An incident is about to occur; the timer starts with"
             " the alert."
@@ -169,7 +170,7 @@ class Drill:
             raise FaultError("the incident had no effect: applications are still served")
 
     def _unseen(self, line: str) -> None:
-        """Have a line run before people are there. Raises FaultError with what it answered."""
+        """Run a setup command without recording it. Raises FaultError with its error output."""
         result = subprocess.run(
             [*shell(interactive=False), "-c", line],
             env={**self._folder.environment(), UNSEEN: "1"},
@@ -193,37 +194,37 @@ class Drill:
         )
 
     def _people(self, record: Record, watch: Watch) -> None:
-        """A shell at this terminal, or for what comes on standard input, until it ends."""
+        """Run the operator's shell, interactively or from standard input, until it exits."""
         interactive = sys.stdin.isatty()
         if interactive:
-            signal.signal(signal.SIGINT, lambda *_: None)  # a Ctrl-C is for the shell and what runs in it
-        people = subprocess.Popen(shell(interactive=interactive), env=self._folder.environment(), stdout=self._answers)
-        kill_on_exit(people.pid)
-        told = False
-        while people.poll() is None and time.monotonic() - record.alert_s < DRILL_S_MAX:
-            news = self._look(record, watch)
-            if interactive and record.waiting is None and not told:
+            signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is for the shell and its commands
+        process = subprocess.Popen(shell(interactive=interactive), env=self._folder.environment(), stdout=self._answers)
+        kill_on_exit(process.pid)
+        announced = False
+        while process.poll() is None and time.monotonic() - record.alert_s < DRILL_S_MAX:
+            progressed = self._look(record, watch)
+            if interactive and record.waiting is None and not announced:
                 self._say("Everything is done. `exit` ends the drill and shows the report.")
-                told = True
-            if interactive and news:
-                people.send_signal(signal.SIGWINCH)  # has the shell draw its prompt again, below what was said
-        if people.poll() is None:
-            people.kill()
-            people.wait()
-        end_s = time.monotonic() + (0 if interactive else SERVES_S)  # a script does not wait for what it did
+                announced = True
+            if interactive and progressed:
+                process.send_signal(signal.SIGWINCH)  # makes the shell redraw its prompt below the message
+        if process.poll() is None:
+            process.kill()
+            process.wait()
+        end_s = time.monotonic() + (0 if interactive else SERVES_S)  # a script may exit before its effects show
         self._look(record, watch)
         while record.waiting is not None and time.monotonic() < end_s:
             self._look(record, watch)
 
     def _rehearse(self, record: Record, watch: Watch) -> None:
-        """Do what the runbook says, step by step. Stops at one that has no effect."""
+        """Run the runbook's commands in order. Stop at a step that has no effect."""
         while (step := record.waiting) is not None:
             self._say(f"$ {step.command}")
-            done = subprocess.Popen(
+            process = subprocess.Popen(
                 [*shell(interactive=False), "-c", step.command], env=self._folder.environment(), stdout=self._answers
             )
-            kill_on_exit(done.pid)
-            done.wait(SERVES_S)
+            kill_on_exit(process.pid)
+            process.wait(SERVES_S)
             end_s = time.monotonic() + SERVES_S
             while step.name not in record.reached:
                 self._look(record, watch)
@@ -231,7 +232,7 @@ class Drill:
                     return
 
     def _look(self, record: Record, watch: Watch) -> bool:
-        """Look, and report what was reached; whether there was anything to report."""
+        """Observe the cluster and print newly reached steps. Return whether there were any."""
         time.sleep(LOOKS_EVERY_S)
         began_s = time.monotonic()
         reached = record.look(watch.look(), time.monotonic())

@@ -1,7 +1,7 @@
-"""The folder of a drill: its nodes, shares and environment, and what people typed. It is gone when the drill is.
+"""The temporary folder of a drill: its nodes, key shares, shell environment and command log.
 
-The environment leads to the drill's cluster only. Nothing of another cluster is in it: its own addresses, its own CA, a
-token of its own, a home folder for `holdfast login`, and a `holdfast` that refuses every other node (`command.py`).
+The environment points only at the drill's cluster. It has its own addresses, CA and token, a home directory for
+`holdfast login`, and a `holdfast` command that rejects every other node (`command.py`).
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from holdfast.chaos.drills import cleanup
 from holdfast.chaos.drills.contract import Typed
 
 FOREIGN = ("HOLDFAST_", "VAULT_")
-"""How variables begin that may say something of another cluster."""
+"""The prefixes of environment variables that may refer to another cluster."""
 
 FOLDER = "HOLDFAST_DRILL"
-"""The variable that names the folder to commands of the drill."""
+"""The environment variable that holds the path of the drill's folder."""
 
 UNSEEN = "HOLDFAST_DRILL_UNSEEN"
-"""The variable under which a command is not the people's, and is not written down."""
+"""The environment variable that marks a command as setup, which is not recorded."""
 
 REMOVED_WITHIN_S = 30.0
 
@@ -38,7 +38,7 @@ _FORGET = """for name in $(env | sed -n -e 's/^\\(HOLDFAST_[A-Za-z0-9_]*\\)=.*/\
 
 
 class Folder:
-    """The folder of a drill at `path`, as the drill and its commands see it."""
+    """Access to the drill's folder at `path`, shared by the drill and its commands."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -46,21 +46,21 @@ class Folder:
 
     @property
     def environment_file(self) -> Path:
-        """To be sourced by every terminal that takes part."""
+        """The script that every participating terminal sources."""
         return self.path / "env.sh"
 
     @property
     def home(self) -> Path:
-        """Where the drill's `holdfast login` keeps its token."""
+        """The directory in which the drill's `holdfast login` stores its token."""
         return self.path / "home"
 
     @property
     def snapshot(self) -> Path:
-        """Where the snapshot of last night is, in a drill that has one."""
+        """The path of last night's snapshot, in a drill that has one."""
         return self.path / "last-night.hfsnap"
 
     def write_shares(self, shares: Sequence[str]) -> list[Path]:
-        """One file for each share holder."""
+        """Write one file per key share holder and return the paths."""
         folder = self.path / "shares"
         folder.mkdir(mode=0o700)
         files = [folder / f"holder-{number}" for number in range(1, len(shares) + 1)]
@@ -70,7 +70,7 @@ class Folder:
         return files
 
     def write_environment(self, names: Mapping[str, str], nodes: Sequence[str]) -> None:
-        """Add variables to the environment, and say which nodes its commands may speak to (host:port)."""
+        """Add variables to the environment, and record the addresses (host:port) that commands may contact."""
         (self.path / "nodes").write_text("".join(f"{address}\n" for address in nodes))
         self.home.mkdir(mode=0o700, exist_ok=True)
         command = self.path / "bin" / "holdfast"
@@ -84,46 +84,46 @@ class Folder:
         self.environment_file.chmod(0o600)
 
     def environment(self) -> dict[str, str]:
-        """This process's environment without other clusters, and with the drill's."""
+        """Return this process's environment with the drill's variables in place of those of other clusters."""
         own = f"{self.path / 'bin'}:{os.environ.get('PATH', os.defpath)}"
         return {**without_clusters(os.environ), **self.names, "PATH": own, "PS1": "drill> "}
 
     def addresses(self) -> frozenset[str]:
-        """The nodes that commands of the drill may speak to."""
+        """Return the addresses that the drill's commands may contact."""
         return frozenset((self.path / "nodes").read_text().split())
 
     def write_next_step(self, text: str, seen_s: float) -> None:
-        """What `holdfast operator drill -hint` shows. All that was typed until seen_s (monotonic) counts in it."""
+        """Store the text of `holdfast operator drill -hint`. It reflects all commands up to `seen_s` (monotonic)."""
         new = self.path / "next-step.new"
         new.write_text(f"{seen_s}\n{text}")
         new.replace(self.path / "next-step")
 
     def write_typed(self, typed: Typed) -> None:
-        """Add a command to what people typed. Several may do so at the same time."""
+        """Append a command to the command log. Safe for concurrent writers."""
         with (self.path / "typed.jsonl").open("ab", buffering=0) as file:
             file.write(msgspec.json.encode(typed) + b"\n")
 
     def typed(self) -> list[Typed]:
-        """What people typed, in the order in which it began."""
+        """Return the logged commands in order of their start times."""
         file = self.path / "typed.jsonl"
         lines = file.read_text().splitlines() if file.exists() else []
         return sorted((Typed(**json.loads(line)) for line in lines), key=lambda typed: typed.began_s)
 
 
 def without_clusters(environment: Mapping[str, str]) -> dict[str, str]:
-    """The environment without what it says of any cluster."""
+    """Return the environment without HOLDFAST_ and VAULT_ variables."""
     return {name: value for name, value in environment.items() if not name.startswith(FOREIGN)}
 
 
 class TemporaryFolder:
-    """A new folder that is removed at the end of the `with` block, and also when this process ends in any other way."""
+    """A temporary folder that is removed at the end of the `with` block, or when this process dies."""
 
     def __enter__(self) -> Folder:
         path = Path(tempfile.mkdtemp(prefix="holdfast-drill-"))  # mode 0700
         self._janitor = subprocess.Popen(
             [sys.executable, "-I", "-S", cleanup.__file__, str(path)],
             stdin=subprocess.PIPE,  # closed by the system when this process ends
-            start_new_session=True,  # a Ctrl-C at the terminal is not for it
+            start_new_session=True,  # so that it does not receive the terminal's Ctrl-C
         )
         return Folder(path)
 
@@ -134,7 +134,7 @@ class TemporaryFolder:
 
 
 def shell(*, interactive: bool) -> list[str]:
-    """A shell that reads none of the user's own files: they might lead back to another cluster."""
+    """Return a shell command that skips the user's startup files, which might point at another cluster."""
     if bash := shutil.which("bash"):
         return [bash, "--noprofile", "--norc", *(["-i"] if interactive else [])]
     return ["/bin/sh", *(["-i"] if interactive else [])]

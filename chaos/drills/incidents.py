@@ -1,4 +1,4 @@
-"""The incidents that can be held as a drill. Their faults are the harness's own."""
+"""The incidents available as drills. They use the faults of the chaos harness."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from holdfast.chaos.world import World
 from holdfast.client import errors
 
 SHOWS_S = 60.0
-"""How long a fault may take to show, in real seconds, besides the nodes' own grace."""
+"""The real seconds that a fault has to take effect, in addition to the nodes' grace period."""
 
 _EACH_OTHER_HOLDER = "for share in $OTHER_SHARES; do holdfast operator unseal {flags} - < $share; done"
 
 
 def all_seal(world: World, shape: Shape) -> Mapping[str, str]:
-    """Part every node from every other until all have sealed themselves; where none would, cut their power."""
+    """Isolate all nodes until they seal. If they would not seal on quorum loss, kill and restart them instead."""
     if shape.nodes > 1 and shape.seal_on_quorum_loss:
         parted = isolate("all").inject(world)
         if not world.until(lambda: _all_sealed(world), SHOWS_S + shape.grace_s):
@@ -31,7 +31,7 @@ def all_seal(world: World, shape: Shape) -> Mapping[str, str]:
 
 
 def leader_is_lost(world: World, shape: Shape) -> Mapping[str, str]:  # noqa: ARG001
-    """Destroy the leader and its disk. Another machine is ready, and is no member yet."""
+    """Destroy the leader and its disk, and start a replacement node that has not joined yet."""
     (old,) = resolve(world, "leader")
     world.cluster.kill(old)
     world.cluster.wipe(old)
@@ -177,4 +177,4 @@ INCIDENTS = {
         ),
     )
 }
-"""By name. Every `Incident` has what its alert needs to know in variables of the drill's shell."""
+"""The incidents by name. The variables in an alert are those of the drill's shell."""

@@ -1,4 +1,4 @@
-"""`python -m holdfast.chaos.drills.main`: what `holdfast operator drill` hands over to. It knows no other cluster."""
+"""The program that `holdfast operator drill` runs. It has no access to any other cluster."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ DONE, NOT_HELD, NOT_DONE, INTERRUPTED = 0, 1, 2, 130
 @click.option("--rehearse", is_flag=True)
 @click.option("--format", "form", type=click.Choice(list(map(str, Format))), default="table")
 def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:  # noqa: FBT001
-    """List the incidents, or hold one. Exit codes: 0 people did all of it, 1 it could not be held, 2 they did not."""
+    """List the incidents, or run a drill. Exit codes: 0 all steps done, 1 could not run, 2 steps not done."""
     if foreign := sorted(name for name in os.environ if name.startswith(FOREIGN)):
         raise click.ClickException(
             f"{', '.join(foreign)} may lead to another cluster, which a drill must not know. "
@@ -44,17 +44,19 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
         _list(form)
         return
     if incident not in INCIDENTS:
-        raise click.ClickException(f"there is no incident {incident!r}; there are {', '.join(INCIDENTS)}")
-    held, asked = INCIDENTS[incident], Shape(**shape)
-    if asked.nodes < held.nodes_min:
-        raise click.ClickException(f"{incident} needs {held.nodes_min} nodes: say -nodes={held.nodes_min}")
+        raise click.ClickException(f"unknown incident {incident!r}; choose from {', '.join(INCIDENTS)}")
+    definition, cluster_shape = INCIDENTS[incident], Shape(**shape)
+    if cluster_shape.nodes < definition.nodes_min:
+        raise click.ClickException(f"{incident} needs {definition.nodes_min} nodes: use -nodes={definition.nodes_min}")
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _interrupt)
-    talk = sys.stderr if form != "table" else sys.stdout
+    stream = sys.stderr if form != "table" else sys.stdout
     try:
         with TemporaryFolder() as folder:
-            _say(f"Creating a cluster in {folder.path} (nodes: {asked.nodes}); it is removed at the end.", talk)
-            drill = Drill(held, asked, folder, lambda line: _say(line, talk), talk.fileno())
+            _say(
+                f"Creating a cluster in {folder.path} (nodes: {cluster_shape.nodes}); it is removed at the end.", stream
+            )
+            drill = Drill(definition, cluster_shape, folder, lambda line: _say(line, stream), stream.fileno())
             facts, text = drill.hold(rehearse=rehearse)
     except (FaultError, HostError, ClusterError, LocalClusterError, errors.HoldfastError) as problem:
         raise click.ClickException(f"the drill could not run: {problem}") from problem
@@ -67,12 +69,17 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
 
 def _list(form: str) -> None:
     facts = [
-        {"incident": one.name, "minutes": one.minutes, "nodes_min": one.nodes_min, "summary": one.summary}
-        for one in INCIDENTS.values()
+        {
+            "incident": incident.name,
+            "minutes": incident.minutes,
+            "nodes_min": incident.nodes_min,
+            "summary": incident.summary,
+        }
+        for incident in INCIDENTS.values()
     ]
-    rows = [(one.name, f"{one.minutes} min", one.summary) for one in INCIDENTS.values()]
+    rows = [(incident.name, f"{incident.minutes} min", incident.summary) for incident in INCIDENTS.values()]
     text = table(("Incident", "Plan for", "What happens"), rows)
-    _answer({"incidents": facts}, f"{text}\n\nHold one: holdfast operator drill {next(iter(INCIDENTS))}", form)
+    _answer({"incidents": facts}, f"{text}\n\nStart a drill: holdfast operator drill {next(iter(INCIDENTS))}", form)
 
 
 def _answer(facts: dict[str, Any], text: str, form: str) -> None:
@@ -80,7 +87,7 @@ def _answer(facts: dict[str, Any], text: str, form: str) -> None:
 
 
 def _say(line: str, stream: TextIO) -> None:
-    """Print something for people, also while a prompt stands on the last line."""
+    """Print a line, overwriting the shell prompt on a terminal."""
     stream.write(f"\r\x1b[K{line}\n" if stream.isatty() else f"{line}\n")
     stream.flush()
 

@@ -1,4 +1,4 @@
-"""When people reached what, and the report that is left. Pure."""
+"""Tracks when operators reach each step, and renders the drill's report. No I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.client.cli.output import plain, table
 
 @dataclass
 class Record:
-    """What happened since the alert at `alert_s` (monotonic, in seconds)."""
+    """The progress of a drill since the alert at `alert_s` (monotonic, in seconds)."""
 
     incident: Incident
     alert_s: float
@@ -20,39 +20,39 @@ class Record:
     typed: Sequence[Typed] = ()
 
     def look(self, seen: Seen, now_s: float) -> list[Step]:
-        """Take in what is seen; the steps that were reached since the last time."""
+        """Record an observation and return the newly reached steps."""
         seen = replace(seen, typed=[typed for typed in seen.typed if typed.began_s >= self.alert_s])
         self.typed = seen.typed
         new = [step for step in self.incident.steps if step.name not in self.reached and step.reached(seen)]
         for step in new:
-            # A look at the cluster is noticed when the command ends, and took place when it began.
+            # The first command is logged when it ends, but counts from when it began.
             self.reached[step.name] = (self.typed[0].began_s if step is NOTICED else now_s) - self.alert_s
         return new
 
     @property
     def waiting(self) -> Step | None:
-        """The first step of the runbook that was not reached; None at the end."""
+        """The first runbook step that has not been reached, or None if all have."""
         return next((step for step in self.incident.steps if step.name not in self.reached), None)
 
     def wrong(self) -> list[Typed]:
-        """The commands that were refused or failed."""
+        """Return the commands that were rejected or failed."""
         return [typed for typed in self.typed if typed.error]
 
 
 def runbook(incident: Incident) -> str:
-    """Where in the documentation it stands."""
+    """Return the documentation references for the incident."""
     return " and ".join(incident.runbook)
 
 
 def hint(record: Record) -> str:
-    """The next step of the runbook."""
+    """Return the hint for the next runbook step."""
     if (step := record.waiting) is None:
         return "Everything is done. `exit` ends the drill.\n"
     return f"Until {step.name}:\n\n  {step.command}\n\nWhy: {runbook(record.incident)}\n"
 
 
 def facts(record: Record, shape: Shape, *, rehearsed: bool) -> dict[str, Any]:
-    """The report for programs. Times are seconds since the alert."""
+    """Return the machine-readable report. Times are seconds since the alert."""
     done = record.waiting is None
     return {
         "incident": record.incident.name,
@@ -81,37 +81,42 @@ def facts(record: Record, shape: Shape, *, rehearsed: bool) -> dict[str, Any]:
 
 
 def text(record: Record) -> str:
-    """The report for people."""
+    """Return the human-readable report."""
     rows = [(clock(at_s), clock(took_s), name) for name, at_s, took_s in _times(record)]
     rows += [
         ("-", "-", f"NOT REACHED: {step.name}") for step in record.incident.steps if step.name not in record.reached
     ]
     parts = [table(("After", "Took", "Until"), rows)]
-    typed = [(clock(one.began_s - record.alert_s), f"holdfast {one.words}", one.exit_code) for one in record.typed]
+    typed = [
+        (clock(command.began_s - record.alert_s), f"holdfast {command.words}", command.exit_code)
+        for command in record.typed
+    ]
     if typed:
         parts.append(table(("At", "Command", "Exit code"), typed))
     if wrong := record.wrong():
-        lines = (f"  {clock(one.began_s - record.alert_s)}  {one.words}: {plain(one.error)}" for one in wrong)
-        parts.append("\n".join(["What went wrong on the way:", *lines]))
+        lines = (
+            f"  {clock(command.began_s - record.alert_s)}  {command.words}: {plain(command.error)}" for command in wrong
+        )
+        parts.append("\n".join(["Failed commands:", *lines]))
     parts.append(f"The runbook: {runbook(record.incident)}")
     return "\n\n".join(parts)
 
 
 def clock(seconds: float) -> str:
-    """Minutes and seconds, as 12:04."""
+    """Format seconds as minutes and seconds, such as 12:04."""
     minutes, rest = divmod(int(seconds), 60)
     return f"{minutes}:{rest:02}"
 
 
 def _times(record: Record) -> list[tuple[str, float, float]]:
-    """What was reached, when, and how long after what was reached before it."""
+    """Return (step, seconds since the alert, seconds since the previous step) for each reached step."""
     in_order = sorted(record.reached.items(), key=lambda one: one[1])
     before = [0.0, *(at_s for _, at_s in in_order)]
     return [(name, at_s, at_s - before[place]) for place, (name, at_s) in enumerate(in_order)]
 
 
 def names_in(text_: str, names: Mapping[str, str]) -> str:
-    """A text with $NAMES of the drill's shell replaced."""
+    """Substitute the drill shell's $VARIABLES in a string."""
     for name in sorted(names, key=len, reverse=True):  # $NEW_ADDRESS before $NEW
         text_ = text_.replace(f"${name}", names[name])
     return text_

@@ -67,7 +67,7 @@ def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(producti
     ]  # fmt: skip
     (refused,) = [command for command in report["commands"] if command["error"]]
     assert refused["command"] == "kv put -address"
-    assert f"{production.address} is no node of this drill" in refused["error"]
+    assert f"{production.address} is not a node of this drill" in refused["error"]
 
     assert set(production.cluster.methods()) == {"SealStatus", "ListPeers"}
     assert not list(tmp_path.glob("holdfast-drill-*"))

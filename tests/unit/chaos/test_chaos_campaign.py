@@ -75,8 +75,8 @@ def test_what_did_not_notice_a_bug_is_reported() -> None:
     assert one.missed == ["a"]
     assert report.why(one) == ["a did not notice the bug"]
     page = report.page(one, [], picture=False)
-    assert "| a | **yes, and had to notice** |" in page
-    assert "| b | no, as it had to |" in page
+    assert "| a | **yes (missed the bug)** |" in page
+    assert "| b | no (detected the bug) |" in page
 
 
 def test_the_longest_begin_first_and_what_runs_alone_comes_last(tmp_path: Path) -> None:

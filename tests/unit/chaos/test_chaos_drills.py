@@ -98,7 +98,7 @@ def test_times_are_taken_from_the_alert_and_mistakes_are_reported() -> None:
     assert made["commands"] == [
         {"command": "operator unseal", "at_s": 10, "took_s": 2, "exit_code": 2, "error": "this is not a share"}
     ]
-    assert "What went wrong on the way:\n  0:10  operator unseal: this is not a share" in text(record)
+    assert "Failed commands:\n  0:10  operator unseal: this is not a share" in text(record)
 
 
 def test_the_commands_of_each_runbook_exist() -> None:
@@ -134,7 +134,7 @@ def test_a_command_of_a_drill_refuses_every_node_that_is_not_the_drills(folder: 
     app = DrillApp(environment=folder.environment(), home=folder.home)
     assert app.config().targets == ("127.0.0.1:12001",)
     app.settings["addresses"] = "127.0.0.1:12001,vault.example.org:8200"
-    with pytest.raises(LocalError, match=r"vault\.example\.org:8200 is no node of this drill"):
+    with pytest.raises(LocalError, match=r"vault\.example\.org:8200 is not a node of this drill"):
         app.config()
 
 

@@ -28,7 +28,7 @@ def test_every_bug_fits_the_source_exactly_once_and_leaves_it_readable(bug: Know
 
 @pytest.mark.parametrize("text", ["", "x = 1\nx = 1\n"])
 def test_a_patch_whose_text_is_not_there_exactly_once_is_refused(text: str) -> None:
-    with pytest.raises(DoesNotApply, match=r"core/core\.py: the text to be replaced stands there [02] times"):
+    with pytest.raises(DoesNotApply, match=r"core/core\.py: the text to be replaced occurs [02] times"):
         Patch("core/core.py", "x = 1", "x = 2").applied(text)
 
 
