@@ -1,4 +1,4 @@
-"""Certificates: authorities that sign, roles that say for whom, and what was taken back."""
+"""The PKI secrets engine: X.509 CAs, roles, certificate issuance and revocation."""
 
 from holdfast.engines.pki.engine import PkiEngine
 

@@ -1,4 +1,4 @@
-"""Making authorities: roots that sign themselves, requests for others to sign, and signing theirs."""
+"""The endpoints that generate root CAs, keys and intermediate CSRs, and that sign intermediate CAs."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ INTERMEDIATE: Mapping[str, Field] = {
 
 
 async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
-    """An authority that signs itself."""
+    """Generate a self-signed root CA."""
     data = ctx.data
     key_id, private = await _key(ctx, view)
     now, warnings = int(ctx.now.timestamp()), [] if data["common_name"] else ["the certificate has no common name"]
@@ -64,26 +64,31 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     certificate = await ctx.compute(certificates.sign, plan, _authority(data, private))
     issuer_id = await issuers.add(ctx, view, certificate, key_id, data["issuer_name"])
     issuer = (await records.issuer_of(view, issuer_id))[1]
-    found = {**written(data, certificate, issuer, private if ctx.fields["kind"] == EXPORTED else None)}
+    body = {**written(data, certificate, issuer, private if ctx.fields["kind"] == EXPORTED else None)}
     for name in ("ca_chain", "authority_key_id"):
-        del found[name]
-    known = {"issuer_id": issuer_id, "issuer_name": data["issuer_name"], "key_id": key_id, "key_name": data["key_name"]}
+        del body[name]
+    identifiers = {
+        "issuer_id": issuer_id,
+        "issuer_name": data["issuer_name"],
+        "key_id": key_id,
+        "key_name": data["key_name"],
+    }
     _keep(view, plan, certificate, issuer_id, issuer)
-    return Response(data=found | known, warnings=(*warnings, *await _lacks_urls(view)))
+    return Response(data=body | identifiers, warnings=(*warnings, *await _lacks_urls(view)))
 
 
 async def generate_request(ctx: HandlerContext, view: StorageView) -> Response:
-    """A key, and a request for another authority to sign."""
+    """Generate a CSR for an intermediate CA, with a new or existing key."""
     data = ctx.data
     key_id, private = await _key(ctx, view)
-    made = await ctx.compute(
+    csr = await ctx.compute(
         _requested, _subject(data), _names(data), _authority(data, private), data["add_basic_constraints"]
     )
     pem = data["format"] != "der"
-    found = {"csr": forms.pem(made, "CERTIFICATE REQUEST") if pem else forms.text64(made), "key_id": key_id}
+    body = {"csr": forms.pem(csr, "CERTIFICATE REQUEST") if pem else forms.text64(csr), "key_id": key_id}
     if ctx.fields["kind"] == EXPORTED:
-        found |= written_key(data, private)
-    return Response(data=found)
+        body |= written_key(data, private)
+    return Response(data=body)
 
 
 def _requested(subject: Subject, asked: Names, authority: Authority, constraints: bool) -> bytes:  # noqa: FBT001
@@ -91,12 +96,12 @@ def _requested(subject: Subject, asked: Names, authority: Authority, constraints
 
 
 async def cross_sign(ctx: HandlerContext, view: StorageView) -> Response:
-    """A request for a key that is here, so that another authority signs it, too."""
+    """Generate a CSR for an existing key, so that another CA can cross-sign it."""
     return await generate_request(msgspec.structs.replace(ctx, fields={**ctx.fields, "kind": EXISTING}), view)
 
 
 async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
-    """The certificate of an authority below one of ours."""
+    """Sign the CSR of an intermediate CA with one of the mount's issuers."""
     data = ctx.data
     issuer_id, issuer = await records.issuer_of(
         view, ctx.fields.get("issuer") or data["issuer_ref"], "issuing-certificates"
@@ -104,11 +109,11 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     request = forms.read_request(data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")
-    own = x509.load_der_x509_certificate(issuer.certificate)
+    ca_cert = x509.load_der_x509_certificate(issuer.certificate)
     warnings: list[str] = []
-    ends, last = _ends(ctx, warnings), int(own.not_valid_after_utc.timestamp())
-    if ends > last:
-        ends = last
+    not_after, issuer_not_after = _ends(ctx, warnings), int(ca_cert.not_valid_after_utc.timestamp())
+    if not_after > issuer_not_after:
+        not_after = issuer_not_after
         warnings.append("the certificate's validity was shortened so that it expires with its issuer")
     subject = _subject(data)
     if not subject.common_name:
@@ -119,8 +124,8 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         public=keys.public_der(public), authority=True, serial=records.new_serial(ctx),
         request=forms.request_der(request) if data["use_csr_values"] else b"",
         subject=subject, names=names.of_request(request) if data["use_csr_values"] else _names(data),
-        path_length=_path_length(data, own), not_before=int(ctx.now.timestamp()) - data["not_before_duration"],
-        not_after=ends, permitted_dns=data["permitted_dns_domains"], urls=await urls_of(view, issuer_id, issuer),
+        path_length=_path_length(data, ca_cert), not_before=int(ctx.now.timestamp()) - data["not_before_duration"],
+        not_after=not_after, permitted_dns=data["permitted_dns_domains"], urls=await urls_of(view, issuer_id, issuer),
     )  # fmt: skip
     authority = Authority(
         certificate=issuer.certificate, private=await records.private_of(view, issuer),
@@ -128,17 +133,17 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     )  # fmt: skip
     certificate = await ctx.compute(certificates.sign, plan, authority)
     _keep(view, plan, certificate, issuer_id, issuer)
-    found = written(data, certificate, issuer, None)
-    if data["format"] != "der":  # as Vault's: the new authority is the first of its chain
-        found["ca_chain"] = [forms.pem(certificate), *found["ca_chain"]]
-    return Response(data=found, warnings=(*warnings, *await _lacks_urls(view)))
+    body = written(data, certificate, issuer, None)
+    if data["format"] != "der":  # as in Vault, the chain starts with the new CA
+        body["ca_chain"] = [forms.pem(certificate), *body["ca_chain"]]
+    return Response(data=body, warnings=(*warnings, *await _lacks_urls(view)))
 
 
 async def generate_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """A key without a certificate."""
+    """Generate a key without a certificate."""
     key_id, private = await _key(ctx, view)
-    found = {"key_id": key_id, "key_name": ctx.data["key_name"], "key_type": ctx.data["key_type"]}
-    return Response(data=found | (written_key(ctx.data, private) if ctx.fields["kind"] == EXPORTED else {}))
+    body = {"key_id": key_id, "key_name": ctx.data["key_name"], "key_type": ctx.data["key_type"]}
+    return Response(data=body | (written_key(ctx.data, private) if ctx.fields["kind"] == EXPORTED else {}))
 
 
 KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits", "key_name")} | {
@@ -147,11 +152,11 @@ KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits"
 
 
 async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
-    """The key that a request wants, made where it is not there yet, and its id."""
+    """Return the id and the private key of a new or an existing key, as the path specifies."""
     kind, data = ctx.fields["kind"], ctx.data
     if kind == EXISTING:
-        there = await records.index(view)
-        key_id = records.resolve(there.keys, data["key_ref"], there.key)
+        index = await records.index(view)
+        key_id = records.resolve(index.keys, data["key_ref"], index.key)
         key = await records.find(view, f"keys/{key_id}", Key) if key_id else None
         if key is None:
             raise InvalidArgument("the mount has no such key", field="key_ref")
@@ -187,32 +192,32 @@ def _names(data: Mapping[str, Any]) -> Names:
 
 
 def _path_length(data: Mapping[str, Any], above: x509.Certificate | None = None) -> int:
-    """How many authorities may follow: fewer than below the one above."""
-    asked: int = data["max_path_length"]
-    most = None
+    """Return the requested maximum path length, capped below that of the parent CA `above`."""
+    requested: int = data["max_path_length"]
+    parent_limit = None
     if above is not None:
-        most = above.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
-    if most is None:
-        return asked
-    if most == 0:
+        parent_limit = above.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
+    if parent_limit is None:
+        return requested
+    if parent_limit == 0:
         raise InvalidArgument(
             "the issuer cannot sign an intermediate CA: its own maximum path length is 0", field="issuer_ref"
         )
-    return most - 1 if asked < 0 else min(asked, most - 1)
+    return parent_limit - 1 if requested < 0 else min(requested, parent_limit - 1)
 
 
 def _ends(ctx: HandlerContext, warnings: list[str]) -> int:
-    """When the certificate of an authority ends."""
-    now, most = int(ctx.now.timestamp()), ctx.mount_max_ttl_s or ctx.longest_ttl_s
+    """Return the expiry of a CA certificate as a Unix time."""
+    now, max_ttl = int(ctx.now.timestamp()), ctx.mount_max_ttl_s or ctx.longest_ttl_s
     if ctx.data["not_after"]:
         return read_time(ctx.data["not_after"])
-    asked = ctx.data["ttl"] or min(ctx.mount_ttl_s or ctx.longest_ttl_s, most)
-    if asked > most:
+    ttl = ctx.data["ttl"] or min(ctx.mount_ttl_s or ctx.longest_ttl_s, max_ttl)
+    if ttl > max_ttl:
         warnings.append(
-            f"ttl was reduced to the mount's maximum of {most} seconds: raise it with `holdfast secrets tune"
+            f"ttl was reduced to the mount's maximum of {max_ttl} seconds: raise it with `holdfast secrets tune"
             " -max-lease-ttl=...`"
         )
-    return now + min(asked, most)
+    return now + min(ttl, max_ttl)
 
 
 async def _lacks_urls(view: StorageView) -> tuple[str, ...]:
@@ -223,5 +228,7 @@ async def _lacks_urls(view: StorageView) -> tuple[str, ...]:
 
 
 def _keep(view: StorageView, plan: Plan, certificate: bytes, issuer_id: str, issuer: Issuer) -> None:
-    kept = Certificate(certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=plan.not_after)
-    records.save(view, f"certs/{forms.dashes(plan.serial)}", kept)
+    record = Certificate(
+        certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=plan.not_after
+    )
+    records.save(view, f"certs/{forms.dashes(plan.serial)}", record)

@@ -1,4 +1,4 @@
-"""Making certificates: pure functions of what is to stand in them, for a thread of their own."""
+"""Building and signing of certificates and CSRs. These functions use no storage and can run in a worker thread."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _PURPOSES = {
 
 
 class Subject(msgspec.Struct, frozen=True, kw_only=True):
-    """Whose certificate it is."""
+    """The attributes of a certificate's subject."""
 
     common_name: str = ""
     country: tuple[str, ...] = ()
@@ -65,7 +65,7 @@ class Subject(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Names(msgspec.Struct, frozen=True, kw_only=True):
-    """What it is for. others: pairs of an object id and a text."""
+    """Subject alternative names. `others` holds otherName entries as (OID, string) pairs."""
 
     dns: tuple[str, ...] = ()
     emails: tuple[str, ...] = ()
@@ -75,7 +75,7 @@ class Names(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Authority(msgspec.Struct, frozen=True, kw_only=True):
-    """Who signs; certificate: None for a key that signs itself. pss: how an RSA key does it."""
+    """The signing CA. `certificate` is None for self-signing. `pss` selects PSS padding for RSA keys."""
 
     certificate: bytes | None = None
     private: bytes
@@ -87,14 +87,16 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to stand in a certificate. not_before, not_after: Unix times.
+    """The contents of a certificate to be signed.
 
-    public: `keys.public_der`.
-    subject: or that of a request (DER).
-    taken: extensions of a request, by object id, that are taken over as they are.
-    path_length: how many authorities may follow below; -1 for any number.
-    constraints: whether one that is no authority says so.
-    purposes: object ids. policies: see `policies.py`.
+    public: the public key as SubjectPublicKeyInfo DER.
+    not_before, not_after: Unix times.
+    request: a DER CSR. If set, its subject replaces `subject`.
+    taken: extensions copied verbatim from a CSR, as (OID, critical, value).
+    path_length: the maximum number of intermediate CAs below this CA, or -1 for no limit.
+    constraints: whether a leaf certificate gets a basic constraints extension with CA:false.
+    purposes: the extended key usages, as OIDs.
+    policies: the certificate policies, in the format of `PolicyIdentifiers`.
     """
 
     public: bytes
@@ -116,7 +118,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def sign(plan: Plan, authority: Authority, key: Any = None) -> bytes:
-    """The certificate. key: in place of the authority's. Raises InvalidArgument for what no certificate can hold."""
+    """Sign a certificate and return it in DER. `key`, if set, replaces the CA's private key.
+
+    Raise InvalidArgument if a value cannot be encoded in X.509.
+    """
     public = keys.load_public(plan.public)
     signer = x509.load_der_x509_certificate(authority.certificate) if authority.certificate else None
     try:
@@ -133,29 +138,34 @@ def sign(plan: Plan, authority: Authority, key: Any = None) -> bytes:
         for extension, critical in _extensions(plan, signer, unnamed=not list(subject)):
             builder = builder.add_extension(extension, critical)
         key = key or keys.signing(authority.private)
-        made = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss))
+        certificate = builder.sign(
+            key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss)
+        )
     except (ValueError, TypeError, OverflowError) as error:
         raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}") from None
-    return made.public_bytes(Encoding.DER)
+    return certificate.public_bytes(Encoding.DER)
 
 
 def request(subject: Subject, names: Names, authority: Authority, *, constraints: bool, key: Any = None) -> bytes:
-    """A certificate signing request of an authority. key: in place of its own. Raises InvalidArgument."""
+    """Build a CSR and return it in DER. `key`, if set, replaces the private key in `authority`.
+
+    Raise InvalidArgument if a value cannot be encoded in X.509.
+    """
     try:
         builder = x509.CertificateSigningRequestBuilder(name_of(subject))
-        if found := list(_alternatives(names)):
-            builder = builder.add_extension(x509.SubjectAlternativeName(found), critical=False)
+        if sans := list(_alternatives(names)):
+            builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=False)
         if constraints:
             builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         key = key or keys.signing(authority.private)
-        made = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss))
+        csr = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss))
     except (ValueError, TypeError) as error:
         raise InvalidArgument(f"the CSR cannot be encoded: {_reason(error)}") from None
-    return made.public_bytes(Encoding.DER)
+    return csr.public_bytes(Encoding.DER)
 
 
 def digest(key: object, bits: int) -> Digest | None:
-    """What a key hashes with: as strong as an EC key, SHA-256 for RSA, nothing for Ed25519."""
+    """Return the signature hash, or None for Ed25519. If `bits` is 0, match an EC key's size; RSA uses SHA-256."""
     if isinstance(key, ec.EllipticCurvePrivateKey) and not bits:
         bits = 256 if key.key_size <= 256 else 384 if key.key_size <= 384 else 512
     return _DIGESTS[bits or 256]() if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
@@ -168,10 +178,10 @@ def _padding(key: object, *, pss: bool) -> padding.PSS | None:
 
 
 def name_of(subject: Subject) -> x509.Name:
-    """A subject as certificates hold it. Raises ValueError."""
+    """Convert a subject to an X.509 name. Raise ValueError if an attribute is invalid."""
     parts = []
-    for member, kind in _SUBJECT.items():
-        if values := getattr(subject, member):
+    for attribute, kind in _SUBJECT.items():
+        if values := getattr(subject, attribute):
             parts.append(x509.RelativeDistinguishedName([x509.NameAttribute(kind, value) for value in set(values)]))
     parts += [x509.RelativeDistinguishedName([x509.NameAttribute(USER_ID, value)]) for value in subject.user_ids]
     for kind, value in ((NameOID.COMMON_NAME, subject.common_name), (NameOID.SERIAL_NUMBER, subject.serial_number)):
@@ -181,12 +191,12 @@ def name_of(subject: Subject) -> x509.Name:
 
 
 def purposes(names: Iterable[str]) -> tuple[str, ...]:
-    """The object ids of extended key usages; unknown ones are left out, as Vault does."""
+    """Convert extended key usage names to OIDs. Unknown names are ignored, as in Vault."""
     return tuple(_PURPOSES[name] for name in map(_plain, names) if name in _PURPOSES)
 
 
 def usages(names: Iterable[str]) -> tuple[str, ...]:
-    """Key usages as this module calls them; unknown ones are left out, as Vault does."""
+    """Convert key usage names to `x509.KeyUsage` argument names. Unknown names are ignored, as in Vault."""
     return tuple(_USAGES[name] for name in map(_plain, names) if name in _USAGES)
 
 
@@ -195,7 +205,7 @@ def _plain(name: str) -> str:
 
 
 def _parsed(request: bytes) -> x509.Name:
-    """The subject of a request."""
+    """Return the subject of a DER CSR."""
     return x509.load_der_x509_csr(request).subject
 
 
@@ -213,45 +223,45 @@ def _extensions(
             yield x509.BasicConstraints(ca=False, path_length=None), True
     if usage:
         chosen = {name: name in usage for name in _USAGES.values()}
-        if not chosen["key_agreement"]:  # these two say something of it only
+        if not chosen["key_agreement"]:  # these two usages require keyAgreement
             chosen["encipher_only"] = chosen["decipher_only"] = False
         yield x509.KeyUsage(**chosen), True
     if plan.purposes:
-        yield x509.ExtendedKeyUsage([x509.ObjectIdentifier(one) for one in plan.purposes]), False
+        yield x509.ExtendedKeyUsage([x509.ObjectIdentifier(item) for item in plan.purposes]), False
     yield x509.SubjectKeyIdentifier.from_public_key(public), False  # type: ignore[arg-type]
-    own = x509.AuthorityKeyIdentifier.from_issuer_public_key(public)  # type: ignore[arg-type]
-    yield own if signer is None else authority_id(signer), False
-    if found := list(_alternatives(plan.names)):
-        yield x509.SubjectAlternativeName(found), unnamed
+    own_key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(public)  # type: ignore[arg-type]
+    yield own_key_id if signer is None else authority_id(signer), False
+    if sans := list(_alternatives(plan.names)):
+        yield x509.SubjectAlternativeName(sans), unnamed
     if plan.policies:
         yield (
-            x509.CertificatePolicies([policies.information(one) for one in plan.policies]),
+            x509.CertificatePolicies([policies.information(item) for item in plan.policies]),
             False,
         )
     if plan.permitted_dns:
-        yield x509.NameConstraints([x509.DNSName(one) for one in plan.permitted_dns], None), True
+        yield x509.NameConstraints([x509.DNSName(item) for item in plan.permitted_dns], None), True
     for kind, critical, value in plan.taken:
         yield x509.UnrecognizedExtension(x509.ObjectIdentifier(kind), value), critical
     yield from _places(plan.urls)
 
 
 def authority_id(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
-    """How what somebody signs names their key."""
+    """Return the authority key identifier for certificates and CRLs that `signer` signs."""
     try:
-        found = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(found)
+        subject_key_id = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(subject_key_id)
     except x509.ExtensionNotFound:
         return x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())  # type: ignore[arg-type]
 
 
 def _places(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
-    """Where to look for the issuer, its revocations and its answers."""
+    """Yield the AIA, CRL distribution points and freshest CRL extensions."""
     kinds = ((x509.oid.AuthorityInformationAccessOID.OCSP, urls.ocsp_servers),
              (x509.oid.AuthorityInformationAccessOID.CA_ISSUERS, urls.issuing_certificates))  # fmt: skip
     access = [
-        x509.AccessDescription(kind, x509.UniformResourceIdentifier(place))
-        for kind, places in kinds
-        for place in places
+        x509.AccessDescription(kind, x509.UniformResourceIdentifier(url))
+        for kind, locations in kinds
+        for url in locations
     ]
     if access:
         yield x509.AuthorityInformationAccess(access), False
@@ -262,20 +272,20 @@ def _places(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
 
 
 def _points(places: Iterable[str]) -> list[x509.DistributionPoint]:
-    return [x509.DistributionPoint([x509.UniformResourceIdentifier(place)], None, None, None) for place in places]
+    return [x509.DistributionPoint([x509.UniformResourceIdentifier(url)], None, None, None) for url in places]
 
 
 def _alternatives(names: Names) -> Iterable[x509.GeneralName]:
     yield from map(x509.DNSName, names.dns)
     yield from map(x509.RFC822Name, names.emails)
-    yield from (x509.IPAddress(ipaddress.ip_address(one)) for one in names.ips)
+    yield from (x509.IPAddress(ipaddress.ip_address(address)) for address in names.ips)
     yield from map(x509.UniformResourceIdentifier, names.uris)
     for kind, text in names.others:
         yield x509.OtherName(x509.ObjectIdentifier(kind), _utf8_string(text))
 
 
 def _utf8_string(text: str) -> bytes:
-    """DER of a UTF8String."""
+    """Encode a string as a DER UTF8String."""
     value = text.encode()
     length = len(value)
     if length < 128:
@@ -285,7 +295,7 @@ def _utf8_string(text: str) -> bytes:
 
 
 def _reason(error: Exception) -> str:
-    """What the library says, unless it may quote a value."""
+    """Describe an encoding error without the library's message, which may quote a value."""
     text = str(error)
     if "length" in text.lower():
         return "a subject attribute is empty or too long (a common name can have at most 64 characters)"

@@ -1,4 +1,4 @@
-"""The PKI engine's paths, those of Vault's engine. Reading authorities, lists and certificates needs no token."""
+"""The PKI engine and its Vault-compatible paths. Reading CA certificates, CRLs and certificates needs no token."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _CAPTURES = {
 
 
 class PkiEngine:
-    """Everything is in the view, or in the hardware security module of the nodes."""
+    """The PKI engine. Its persistent state is in the storage view or in the nodes' HSM."""
 
     type = "pki"
     help = "X.509 certificates: CAs, roles and revocation, compatible with Vault's PKI engine."
@@ -50,20 +50,19 @@ class PkiEngine:
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()
         self._planned: dict[str, bytes] = {}
-        """See `managed/hsm_keys.py`."""
+        """State for HSM key generation: see `managed/hsm_keys.py`."""
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             *_PUBLIC, *_CERTIFICATES, *managed_paths(self._hsm), *_AUTHORITIES, *_SETTINGS, *acme.paths(),
         )  # fmt: skip
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """See RevokesLeases."""
+        """Revoke the certificate of a lease that has expired or was revoked."""
         await revoking.end_of_lease(context, view)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """See Periodic."""
+        """Run one step of background work: ACME validation, renewal, tidying or HSM key cleanup."""
         return (
             await challenges.piece(context, view)
             or await renewal.piece(self._hsm, self._planned, context, view)
@@ -98,18 +97,18 @@ def _signing(handler: Handler, help_: str, members: Mapping[str, Field]) -> Oper
 
 
 async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a role anew."""
-    made = role.made(ctx.data)
-    ROLES.save(ctx, view, made)
-    return Response(data=role.shown(made))
+    """Create or replace a role."""
+    new_role = role.made(ctx.data)
+    ROLES.save(ctx, view, new_role)
+    return Response(data=role.shown(new_role))
 
 
 async def _patch_role(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change what is sent, and leave the rest."""
-    before = await ROLES.existing(ctx, view)
-    made = role.made({name: getattr(before, name) for name in role.MEMBERS} | role.sent(ctx.data))
-    ROLES.save(ctx, view, made)
-    return Response(data=role.shown(made))
+    """Update only the role parameters that the request contains."""
+    current = await ROLES.existing(ctx, view)
+    updated = role.made({name: getattr(current, name) for name in role.MEMBERS} | role.sent(ctx.data))
+    ROLES.save(ctx, view, updated)
+    return Response(data=role.shown(updated))
 
 
 _PUBLIC = (

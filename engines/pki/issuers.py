@@ -1,4 +1,4 @@
-"""The issuers and keys of a mount: brought, named, arranged and taken away."""
+"""The endpoints that import, list, update and delete a mount's issuers and keys."""
 
 from __future__ import annotations
 
@@ -57,105 +57,103 @@ CHANGES: Mapping[str, Field] = {
 
 
 async def add_key(ctx: HandlerContext, view: StorageView, private: bytes, name: str) -> str:
-    """Keep a key and return its id; that of the same key, if it is there."""
-    there = await records.index(view)
+    """Store a key and return its id. If the mount already has the key, return the existing id."""
+    index = await records.index(view)
     public = keys.public_of(private)
-    mark = keys.fingerprint(public)
-    for key_id, known in there.keys.items():
-        if known.fingerprint == mark:
+    fingerprint = keys.fingerprint(public)
+    for key_id, entry in index.keys.items():
+        if entry.fingerprint == fingerprint:
             return key_id
-    _check_name(name, there.keys, "key_name")
+    _check_name(name, index.keys, "key_name")
     key_id, (kind, _) = records.new_id(ctx), keys.kind_of(keys.load_public(public))
     records.save(view, f"keys/{key_id}", Key(private=private, type=kind))
-    known = Known(name=name, fingerprint=mark)
-    _change(view, there, keys={**there.keys, key_id: known}, key=there.key or key_id)
+    entry = Known(name=name, fingerprint=fingerprint)
+    _change(view, index, keys={**index.keys, key_id: entry}, key=index.key or key_id)
     return key_id
 
 
 async def add(ctx: HandlerContext, view: StorageView, certificate: bytes, key_id: str, name: str = "") -> str:
-    """Keep an issuer and return its id; that of the same certificate, if it is there."""
-    there = await records.index(view)
-    mark = hashlib.sha256(certificate).digest()
-    for issuer_id, known in there.issuers.items():
-        if known.fingerprint == mark:
+    """Store an issuer and return its id. If the mount already has the certificate, return the existing id."""
+    index = await records.index(view)
+    fingerprint = hashlib.sha256(certificate).digest()
+    for issuer_id, entry in index.issuers.items():
+        if entry.fingerprint == fingerprint:
             return issuer_id
-    _check_name(name, there.issuers, "issuer_name")
+    _check_name(name, index.issuers, "issuer_name")
     issuer_id = records.new_id(ctx)
-    own = x509.load_der_x509_certificate(certificate)
-    known = Known(name=name, key_id=key_id, serial=forms.colons(own.serial_number), fingerprint=mark)
-    default = issuer_id if key_id and (there.follows or not there.issuer) else there.issuer
+    parsed = x509.load_der_x509_certificate(certificate)
+    entry = Known(name=name, key_id=key_id, serial=forms.colons(parsed.serial_number), fingerprint=fingerprint)
+    default = issuer_id if key_id and (index.follows or not index.issuer) else index.issuer
     records.save(
         view,
         f"issuers/{issuer_id}",
-        Issuer(certificate=certificate, authority=records.authority_of(own), key_id=key_id),
+        Issuer(certificate=certificate, authority=records.authority_of(parsed), key_id=key_id),
     )
-    _change(view, there, issuers={**there.issuers, issuer_id: known}, issuer=default)
+    _change(view, index, issuers={**index.issuers, issuer_id: entry}, issuer=default)
     await _arrange(view, await records.index(view))
     return issuer_id
 
 
 async def bring(ctx: HandlerContext, view: StorageView) -> Response:
-    """Take over certificates, and keys if there are any."""
+    """Import the CA certificates and private keys in a PEM bundle."""
     field = "pem_bundle" if "pem_bundle" in ctx.data else "certificate"
     before = await records.index(view)
-    found = forms.blocks(ctx.data[field], field)
+    pem_blocks = forms.blocks(ctx.data[field], field)
     key_ids = [
         await add_key(ctx, view, keys.read_pem(block, field), "")
-        for what, block in found
-        if what.endswith("PRIVATE KEY")
+        for label, block in pem_blocks
+        if label.endswith("PRIVATE KEY")
     ]
     issuer_ids = []
-    for what, block in found:
-        if what != "CERTIFICATE":
+    for label, block in pem_blocks:
+        if label != "CERTIFICATE":
             continue
         certificate = forms.read_certificate(block, field)
         _check_authority(certificate, field)
-        mark = keys.fingerprint(keys.public_der(certificate.public_key()))
-        there = await records.index(view)
-        key_id = next((one for one, known in there.keys.items() if known.fingerprint == mark), "")
+        fingerprint = keys.fingerprint(keys.public_der(certificate.public_key()))
+        index = await records.index(view)
+        key_id = next((id_ for id_, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
         issuer_ids.append(await add(ctx, view, certificate.public_bytes(Encoding.DER), key_id))
     if not issuer_ids and not key_ids:
         raise InvalidArgument(f"{field} contains neither a certificate nor a private key", field=field)
     after = await records.index(view)
     return Response(
         data={
-            "imported_issuers": [one for one in dict.fromkeys(issuer_ids) if one not in before.issuers] or None,
-            "existing_issuers": [one for one in dict.fromkeys(issuer_ids) if one in before.issuers] or None,
-            "imported_keys": [one for one in dict.fromkeys(key_ids) if one not in before.keys] or None,
-            "existing_keys": [one for one in dict.fromkeys(key_ids) if one in before.keys] or None,
-            "mapping": {one: after.issuers[one].key_id for one in issuer_ids},
+            "imported_issuers": [id_ for id_ in dict.fromkeys(issuer_ids) if id_ not in before.issuers] or None,
+            "existing_issuers": [id_ for id_ in dict.fromkeys(issuer_ids) if id_ in before.issuers] or None,
+            "imported_keys": [id_ for id_ in dict.fromkeys(key_ids) if id_ not in before.keys] or None,
+            "existing_keys": [id_ for id_ in dict.fromkeys(key_ids) if id_ in before.keys] or None,
+            "mapping": {id_: after.issuers[id_].key_id for id_ in issuer_ids},
         }
     )
 
 
 async def list_issuers(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Their ids and names."""
-    there = await records.index(view)
-    if not there.issuers:
+    index = await records.index(view)
+    if not index.issuers:
         raise NotFound("there are no issuers")
     info = {
-        one: {
-            "issuer_name": known.name,
-            "key_id": known.key_id,
-            "serial_number": known.serial,
-            "is_default": one == there.issuer,
+        issuer_id: {
+            "issuer_name": entry.name,
+            "key_id": entry.key_id,
+            "serial_number": entry.serial,
+            "is_default": issuer_id == index.issuer,
         }
-        for one, known in there.issuers.items()
+        for issuer_id, entry in index.issuers.items()
     }
     return Response(data={"keys": sorted(info), "key_info": info})
 
 
 async def list_keys(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Their ids and names."""
-    there = await records.index(view)
-    if not there.keys:
+    index = await records.index(view)
+    if not index.keys:
         raise NotFound("there are no keys")
-    info = {one: {"key_name": known.name, "is_default": one == there.key} for one, known in there.keys.items()}
+    info = {key_id: {"key_name": entry.name, "is_default": key_id == index.key} for key_id, entry in index.keys.items()}
     return Response(data={"keys": sorted(info), "key_info": info})
 
 
 async def found(ctx: HandlerContext, view: StorageView) -> tuple[str, Issuer]:
-    """The issuer that a path names. Raises NotFound."""
+    """Return the id and record of the issuer in the path, or of the default. Raise NotFound if it does not exist."""
     try:
         return await records.issuer_of(view, ctx.fields.get("issuer", "default"))
     except InvalidArgument as error:
@@ -163,18 +161,18 @@ async def found(ctx: HandlerContext, view: StorageView) -> tuple[str, Issuer]:
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
-    """An issuer and its settings."""
+    """Return an issuer and its settings."""
     return Response(data=await _shown(view, *await found(ctx, view)))
 
 
 async def change(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change what is sent, and leave the rest."""
+    """Update only the issuer settings that the request contains."""
     issuer_id, issuer = await found(ctx, view)
-    data, there = ctx.data, await records.index(view)
-    if data["issuer_name"] is not None and data["issuer_name"] != there.issuers[issuer_id].name:
-        _check_name(data["issuer_name"], there.issuers, "issuer_name")
-        known = msgspec.structs.replace(there.issuers[issuer_id], name=data["issuer_name"])
-        _change(view, there, issuers={**there.issuers, issuer_id: known})
+    data, index = ctx.data, await records.index(view)
+    if data["issuer_name"] is not None and data["issuer_name"] != index.issuers[issuer_id].name:
+        _check_name(data["issuer_name"], index.issuers, "issuer_name")
+        entry = msgspec.structs.replace(index.issuers[issuer_id], name=data["issuer_name"])
+        _change(view, index, issuers={**index.issuers, issuer_id: entry})
     changes: dict[str, Any] = {}
     if data["leaf_not_after_behavior"]:
         changes["beyond"] = data["leaf_not_after_behavior"]
@@ -182,15 +180,17 @@ async def change(ctx: HandlerContext, view: StorageView) -> Response:
         changes["usage"] = tuple(sorted({*data["usage"], "read-only"}))
     if data["manual_chain"] is not None:
         changes["manual"] = tuple(
-            _must(records.resolve(there.issuers, one, there.issuer)) for one in data["manual_chain"]
+            _must(records.resolve(index.issuers, reference, index.issuer)) for reference in data["manual_chain"]
         )
         if changes["manual"] and changes["manual"][0] != issuer_id:
             raise InvalidArgument("manual_chain must begin with the issuer itself", field="manual_chain")
-    places = {name: data[name] for name in URLS if data[name] is not None}
-    if places or data["enable_aia_url_templating"] is not None:
+    url_changes = {name: data[name] for name in URLS if data[name] is not None}
+    if url_changes or data["enable_aia_url_templating"] is not None:
         urls = issuer.urls or Urls()
         templating = data["enable_aia_url_templating"]
-        urls = msgspec.structs.replace(urls, **places, templating=urls.templating if templating is None else templating)
+        urls = msgspec.structs.replace(
+            urls, **url_changes, templating=urls.templating if templating is None else templating
+        )
         changes["urls"] = None if urls == Urls() else urls
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, **changes))
     await _arrange(view, await records.index(view))
@@ -198,47 +198,46 @@ async def change(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def remove(ctx: HandlerContext, view: StorageView) -> Response:
-    """Take an issuer away. Its key stays."""
-    there = await records.index(view)
-    issuer_id = records.resolve(there.issuers, ctx.fields["issuer"], there.issuer)
+    """Delete an issuer, but not its key."""
+    index = await records.index(view)
+    issuer_id = records.resolve(index.issuers, ctx.fields["issuer"], index.issuer)
     if not issuer_id:
         return Response()
     view.delete(f"issuers/{issuer_id}")
-    left = {one: known for one, known in there.issuers.items() if one != issuer_id}
-    was_default = there.issuer == issuer_id
-    _change(view, there, issuers=left, issuer="" if was_default else there.issuer)
+    remaining = {other_id: entry for other_id, entry in index.issuers.items() if other_id != issuer_id}
+    was_default = index.issuer == issuer_id
+    _change(view, index, issuers=remaining, issuer="" if was_default else index.issuer)
     await _arrange(view, await records.index(view))
     warning = "the default issuer was deleted: choose another one at config/issuers"
-    return Response(warnings=(warning,) if was_default and left else ())
+    return Response(warnings=(warning,) if was_default and remaining else ())
 
 
 async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Take all issuers and keys away, for good."""
-    there = await records.index(view)
-    for one in there.issuers:
-        view.delete(f"issuers/{one}")
-    for one in there.keys:
-        view.delete(f"keys/{one}")
-    _change(view, there, issuers={}, keys={}, issuer="", key="")
+    """Permanently delete all issuers and keys."""
+    index = await records.index(view)
+    for id_ in index.issuers:
+        view.delete(f"issuers/{id_}")
+    for id_ in index.keys:
+        view.delete(f"keys/{id_}")
+    _change(view, index, issuers={}, keys={}, issuer="", key="")
     return Response(
         warnings=("all issuers and keys were deleted: the certificates that they signed can no longer be revoked",)
     )
 
 
 async def read_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """What a key is, never itself."""
-    there = await records.index(view)
-    return await _described(view, records.resolve(there.keys, ctx.fields["key"], there.key))
+    """Return a key's metadata, never the private key."""
+    index = await records.index(view)
+    return await _described(view, records.resolve(index.keys, ctx.fields["key"], index.key))
 
 
 async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """Give a key another name."""
-    there = await records.index(view)
-    key_id = _must(records.resolve(there.keys, ctx.fields["key"], there.key), "key_ref")
-    if ctx.data["key_name"] != there.keys[key_id].name:
-        _check_name(ctx.data["key_name"], there.keys, "key_name")
-        known = msgspec.structs.replace(there.keys[key_id], name=ctx.data["key_name"])
-        _change(view, there, keys={**there.keys, key_id: known})
+    index = await records.index(view)
+    key_id = _must(records.resolve(index.keys, ctx.fields["key"], index.key), "key_ref")
+    if ctx.data["key_name"] != index.keys[key_id].name:
+        _check_name(ctx.data["key_name"], index.keys, "key_name")
+        entry = msgspec.structs.replace(index.keys[key_id], name=ctx.data["key_name"])
+        _change(view, index, keys={**index.keys, key_id: entry})
     return await _described(view, key_id)
 
 
@@ -247,71 +246,69 @@ async def _described(view: StorageView, key_id: str) -> Response:
     if key is None:
         raise NotFound("the mount has no such key")
     public = keys.load_public(keys.public_of(key.private))
-    mark = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")  # type: ignore[arg-type]
+    subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")  # type: ignore[arg-type]
     name = (await records.index(view)).keys[key_id].name
-    return Response(data={"key_id": key_id, "key_name": name, "key_type": key.type, "subject_key_id": mark})
+    return Response(data={"key_id": key_id, "key_name": name, "key_type": key.type, "subject_key_id": subject_key_id})
 
 
 async def remove_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """Take a key away that no issuer has."""
-    there = await records.index(view)
-    key_id = records.resolve(there.keys, ctx.fields["key"], there.key)
+    """Delete a key, unless an issuer uses it."""
+    index = await records.index(view)
+    key_id = records.resolve(index.keys, ctx.fields["key"], index.key)
     if not key_id:
         return Response()
-    if any(known.key_id == key_id for known in there.issuers.values()):
+    if any(entry.key_id == key_id for entry in index.issuers.values()):
         raise FailedPrecondition("an issuer signs with this key: delete the issuer first")
     view.delete(f"keys/{key_id}")
-    left = {one: known for one, known in there.keys.items() if one != key_id}
-    _change(view, there, keys=left, key="" if there.key == key_id else there.key)
+    remaining = {other_id: entry for other_id, entry in index.keys.items() if other_id != key_id}
+    _change(view, index, keys=remaining, key="" if index.key == key_id else index.key)
     return Response()
 
 
 async def import_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """Take over a key."""
+    """Import a PEM private key."""
     private = keys.read_pem(ctx.data["pem_bundle"], "pem_bundle")
     key_id = await add_key(ctx, view, private, ctx.data["key_name"])
-    known = (await records.index(view)).keys[key_id]
+    entry = (await records.index(view)).keys[key_id]
     kind, _ = keys.kind_of(keys.load(private).public_key())
-    return Response(data={"key_id": key_id, "key_name": known.name, "key_type": kind})
+    return Response(data={"key_id": key_id, "key_name": entry.name, "key_type": kind})
 
 
 async def read_defaults(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """The issuer that signs where none is named."""
-    there = await records.index(view)
-    return Response(data={"default": there.issuer, "default_follows_latest_issuer": there.follows})
+    """Return the default issuer's id, and whether new issuers become the default."""
+    index = await records.index(view)
+    return Response(data={"default": index.issuer, "default_follows_latest_issuer": index.follows})
 
 
 async def write_defaults(ctx: HandlerContext, view: StorageView) -> Response:
-    """Choose it."""
-    there = await records.index(view)
+    index = await records.index(view)
     follows = ctx.data["default_follows_latest_issuer"]
-    issuer = records.resolve(there.issuers, ctx.data["default"], there.issuer) if ctx.data["default"] else there.issuer
+    issuer = records.resolve(index.issuers, ctx.data["default"], index.issuer) if ctx.data["default"] else index.issuer
     if ctx.data["default"]:
         _must(issuer, "default")
-    _change(view, there, issuer=issuer, follows=there.follows if follows is None else follows)
+    _change(view, index, issuer=issuer, follows=index.follows if follows is None else follows)
     return await read_defaults(ctx, view)
 
 
 async def read_default_key(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """The key that is used where none is named."""
+    """Return the default key's id."""
     return Response(data={"default": (await records.index(view)).key})
 
 
 async def write_default_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """Choose it."""
-    there = await records.index(view)
-    _change(view, there, key=_must(records.resolve(there.keys, ctx.data["default"], there.key), "default"))
+    index = await records.index(view)
+    _change(view, index, key=_must(records.resolve(index.keys, ctx.data["default"], index.key), "default"))
     return await read_default_key(ctx, view)
 
 
 async def _shown(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
-    known, urls = (await records.index(view)).issuers[issuer_id], issuer.urls or Urls()
+    entry, urls = (await records.index(view)).issuers[issuer_id], issuer.urls or Urls()
     return {
         "issuer_id": issuer_id,
-        "issuer_name": known.name,
+        "issuer_name": entry.name,
         "key_id": issuer.key_id,
         "certificate": f"{forms.pem(issuer.certificate)}\n",
-        "ca_chain": [f"{forms.pem(one)}\n" for one in issuer.chain],
+        "ca_chain": [f"{forms.pem(der)}\n" for der in issuer.chain],
         "manual_chain": list(issuer.manual) or None,
         "leaf_not_after_behavior": issuer.beyond,
         "usage": ",".join(issuer.usage),
@@ -323,14 +320,14 @@ async def _shown(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str,
 
 
 async def _arrange(view: StorageView, there: Index) -> None:
-    """Work every issuer's chain out, now that another one is there or gone."""
-    all_ = {one: await _load(view, one) for one in there.issuers}
-    parsed = {one: x509.load_der_x509_certificate(issuer.certificate) for one, issuer in all_.items()}
-    for one, issuer in all_.items():
-        manual = tuple(other for other in issuer.manual if other in all_)
-        chain = tuple(all_[other].certificate for other in manual or _chain(one, parsed))
+    """Rebuild the CA chain of every issuer after an issuer was added, changed or deleted."""
+    by_id = {issuer_id: await _load(view, issuer_id) for issuer_id in there.issuers}
+    parsed = {issuer_id: x509.load_der_x509_certificate(issuer.certificate) for issuer_id, issuer in by_id.items()}
+    for issuer_id, issuer in by_id.items():
+        manual = tuple(other for other in issuer.manual if other in by_id)
+        chain = tuple(by_id[other].certificate for other in manual or _chain(issuer_id, parsed))
         if chain != issuer.chain:
-            records.save(view, f"issuers/{one}", msgspec.structs.replace(issuer, chain=chain))
+            records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, chain=chain))
 
 
 async def _load(view: StorageView, issuer_id: str) -> Issuer:
@@ -340,13 +337,20 @@ async def _load(view: StorageView, issuer_id: str) -> Issuer:
 
 
 def _chain(first: str, parsed: Mapping[str, x509.Certificate]) -> Sequence[str]:
-    """An issuer, and those that signed one after the other, as far as they are here."""
+    """Return the ids of an issuer and its parent CAs in this mount, in order towards the root."""
     chain = [first]
-    while (own := parsed[chain[-1]]).issuer != own.subject:
-        above = next((one for one, other in parsed.items() if one not in chain and _signed(own, other)), None)
-        if above is None:
+    while (certificate := parsed[chain[-1]]).issuer != certificate.subject:
+        parent_id = next(
+            (
+                issuer_id
+                for issuer_id, other in parsed.items()
+                if issuer_id not in chain and _signed(certificate, other)
+            ),
+            None,
+        )
+        if parent_id is None:
             break
-        chain.append(above)
+        chain.append(parent_id)
     return chain
 
 
@@ -360,10 +364,10 @@ def _signed(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
 
 def _check_authority(certificate: x509.Certificate, field: str) -> None:
     try:
-        authority = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+        is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
-        authority = False
-    if not authority:
+        is_ca = False
+    if not is_ca:
         raise InvalidArgument(f"{field} contains a certificate that is not a CA certificate", field=field)
 
 
@@ -372,7 +376,7 @@ def _check_name(name: str, known: Mapping[str, Known], field: str) -> None:
         raise FailedPrecondition(f"the mount has reached its limit of {ISSUERS_MAX} issuers or keys: delete some")
     if name == "default":
         raise InvalidArgument(f'{field} cannot be "default", which is a reserved name', field=field)
-    if name and (name in known or any(one.name == name for one in known.values())):
+    if name and (name in known or any(entry.name == name for entry in known.values())):
         raise InvalidArgument(f"{field} is already in use", field=field)
 
 

@@ -1,4 +1,4 @@
-"""Certificates for hosts, people and programs: made with a new key, or signed for a request."""
+"""The issue, sign and sign-verbatim endpoints, which issue leaf certificates."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SIGN_VERBATIM: Mapping[str, Field] = {
     "ext_key_usage_oids": Texts("Additional extended key usages, as OIDs."),
 }
 
-_OWN = {  # what the issuer says itself of each certificate
+_OWN = {  # extensions that are never copied from a CSR
     x509.BasicConstraints.oid, x509.KeyUsage.oid, x509.ExtendedKeyUsage.oid, x509.SubjectKeyIdentifier.oid,
     x509.AuthorityKeyIdentifier.oid, x509.AuthorityInformationAccess.oid, x509.CRLDistributionPoints.oid,
     x509.FreshestCRL.oid, x509.NameConstraints.oid,
@@ -39,7 +39,7 @@ _OWN = {  # what the issuer says itself of each certificate
 
 class _Roles(Folder[Role]):
     def shown(self, name: str, record: Role) -> dict[str, Any]:  # noqa: ARG002
-        """As Vault has it."""
+        """Return the role in Vault's response format."""
         return shown(record)
 
 
@@ -47,57 +47,59 @@ ROLES = _Roles("roles", Role, name="The name of the role.", capture="role")
 
 
 async def issue(ctx: HandlerContext, view: StorageView) -> Response:
-    """A new key with its certificate."""
+    """Generate a private key and issue a certificate for it."""
     role, data = await ROLES.load(ctx, view), ctx.data
     if role.key_type == ANY_KEY:
         raise InvalidArgument(
             "the role has key_type=any, so it cannot generate a key: sign a CSR with it instead", field="key_type"
         )
     cn = names.common_name(role, data["common_name"], ctx.caller)
-    found = names.names(role, names.asked_for(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
+    sans = names.names(role, names.asked_for(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
     private = await ctx.compute(keys.new_key, role.key_type, role.key_bits)
-    plan = Plan(public=keys.public_of(private), subject=names.subject(role, data, cn), names=found)
+    plan = Plan(public=keys.public_of(private), subject=names.subject(role, data, cn), names=sans)
     return await signed(ctx, view, role, plan, private)
 
 
 async def sign_request(ctx: HandlerContext, view: StorageView) -> Response:
-    """A certificate for a request."""
+    """Sign a CSR, subject to the role's restrictions."""
     role, data = await ROLES.load(ctx, view), ctx.data
     request = forms.read_request(data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")
     check_key(role, *keys.kind_of(public))
-    asked, cn = names.asked_for(data), data["common_name"]
+    requested_sans, cn = names.asked_for(data), data["common_name"]
     if role.use_csr_common_name:
         cn = names.common_name_of(request)
     if role.use_csr_sans:
-        asked = names.of_request(request)
+        requested_sans = names.of_request(request)
     cn = names.common_name(role, cn, ctx.caller)
-    found = names.names(role, asked, cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
-    plan = Plan(public=keys.public_der(public), subject=names.subject(role, data, cn), names=found)
+    sans = names.names(role, requested_sans, cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
+    plan = Plan(public=keys.public_der(public), subject=names.subject(role, data, cn), names=sans)
     return await signed(ctx, view, role, plan)
 
 
 async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
-    """A certificate for all that a request says."""
-    said = {name: ctx.data[name] for name in ("issuer_ref", "key_usage", "ext_key_usage", "ext_key_usage_oids")}
+    """Sign a CSR with its own subject and extensions, without checking its names."""
+    overrides = {name: ctx.data[name] for name in ("issuer_ref", "key_usage", "ext_key_usage", "ext_key_usage_oids")}
     if ctx.fields.get("role"):
         role = await ROLES.load(ctx, view)
-        said |= {name: getattr(role, name) for name in ("issuer_ref", "ttl", "max_ttl", "generate_lease", "no_store")}
+        overrides |= {
+            name: getattr(role, name) for name in ("issuer_ref", "ttl", "max_ttl", "generate_lease", "no_store")
+        }
     request = forms.read_request(ctx.data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")
-    taken = tuple(
-        (one.oid.dotted_string, one.critical, one.value.public_bytes())
-        for one in request.extensions
-        if one.oid not in _OWN
+    copied_extensions = tuple(
+        (extension.oid.dotted_string, extension.critical, extension.value.public_bytes())
+        for extension in request.extensions
+        if extension.oid not in _OWN
     )
-    plan = Plan(public=keys.public_der(public), request=forms.request_der(request), taken=taken)
-    return await signed(ctx, view, msgspec.structs.replace(VERBATIM, **said), plan)
+    plan = Plan(public=keys.public_der(public), request=forms.request_der(request), taken=copied_extensions)
+    return await signed(ctx, view, msgspec.structs.replace(VERBATIM, **overrides), plan)
 
 
 def check_key(role: Role, kind: str, bits: int) -> None:
-    """Raise InvalidArgument unless a role signs keys of this type and size."""
+    """Raise InvalidArgument unless the role allows keys of this type and size."""
     if role.key_type == ANY_KEY:
         return
     if kind != role.key_type:

@@ -1,4 +1,4 @@
-"""Keys of authorities and certificates: made, read, and written as people want them."""
+"""Generation, parsing and encoding of CA and leaf keys."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from holdfast.proto.errors import InvalidArgument
 USUAL = "rsa"
 KEY_TYPES = (USUAL, "ec", "ed25519")
 BITS = {"rsa": (2048, 3072, 4096, 8192), "ec": (256, 224, 384, 521), "ed25519": (0,)}
-"""The sizes of each type, the usual one first."""
+"""The supported sizes of each key type. The first is the default."""
 
 _CURVES: dict[int, type[ec.EllipticCurve]] = {
     224: ec.SECP224R1, 256: ec.SECP256R1, 384: ec.SECP384R1, 521: ec.SECP521R1,
@@ -31,7 +31,7 @@ PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519Pri
 
 
 def bits_of(key_type: str, bits: int) -> int:
-    """The size of a key, the usual one where none is said. Raises InvalidArgument."""
+    """Return `bits`, or the key type's default if it is 0. Raise InvalidArgument for an unsupported size."""
     if not bits:
         return BITS[key_type][0]
     if bits not in BITS[key_type]:
@@ -41,7 +41,7 @@ def bits_of(key_type: str, bits: int) -> int:
 
 
 def new_key(key_type: str, bits: int) -> bytes:
-    """A new private key, in PKCS #8."""
+    """Generate a private key and return it as PKCS #8 DER."""
     if key_type == "rsa":
         return encoded(rsa.generate_private_key(65537, bits))
     if key_type == "ec":
@@ -50,25 +50,25 @@ def new_key(key_type: str, bits: int) -> bytes:
 
 
 def encoded(key: PrivateKey) -> bytes:
-    """A key in PKCS #8."""
+    """Encode a private key as PKCS #8 DER."""
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
 
 def load(private: bytes) -> PrivateKey:
-    """A key that `encoded` gave."""
+    """Load a private key from PKCS #8 DER."""
     key = private_keys.load(private)
     assert isinstance(key, PrivateKey)
     return key
 
 
 def read_pem(text: str, field: str) -> bytes:
-    """A key that somebody brings, in PKCS #8. Raises InvalidArgument."""
+    """Convert an imported PEM private key to PKCS #8 DER. Raise InvalidArgument if it is invalid or unsupported."""
     try:
         key = private_keys.read(text.encode())
     except TypeError:
         raise InvalidArgument(f"{field} contains an encrypted key: decrypt it first", field=field) from None
     except (ValueError, UnsupportedAlgorithm):
-        # Not chained: the cause may quote the key.
+        # Do not chain the exception: its message may contain key material.
         raise InvalidArgument(f"{field} contains a private key that cannot be parsed", field=field) from None
     if not isinstance(key, PrivateKey):
         raise InvalidArgument(f"{field} must contain an RSA, EC or Ed25519 key", field=field)
@@ -77,7 +77,7 @@ def read_pem(text: str, field: str) -> bytes:
 
 
 def check_public(key: PublicKeyTypes, field: str) -> None:
-    """Refuse keys that are too weak or of a kind that is not signed. Raises InvalidArgument."""
+    """Raise InvalidArgument if the key's type or size is unsupported."""
     if isinstance(key, rsa.RSAPublicKey) and not 2048 <= key.key_size <= 8192:
         raise InvalidArgument(f"an RSA key in {field} must have 2048 to 8192 bits", field=field)
     if kind_of(key) == ("", 0):
@@ -87,7 +87,7 @@ def check_public(key: PublicKeyTypes, field: str) -> None:
 
 
 def kind_of(key: PublicKeyTypes) -> tuple[str, int]:
-    """A public key's type and size; nothing for those that are not signed."""
+    """Return a public key's type and size, or ("", 0) if the type is unsupported."""
     if isinstance(key, rsa.RSAPublicKey):
         return "rsa", key.key_size
     if isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, tuple(_CURVES.values())):
@@ -96,34 +96,34 @@ def kind_of(key: PublicKeyTypes) -> tuple[str, int]:
 
 
 def public_der(key: PublicKeyTypes | PrivateKey) -> bytes:
-    """A public key, or that of a private one, as certificates hold it."""
+    """Encode a public key, or the public part of a private key, as SubjectPublicKeyInfo DER."""
     public = key.public_key() if isinstance(key, PrivateKey) else key
     return public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
 def public_of(private: bytes) -> bytes:
-    """`public_der` of a key in PKCS #8."""
+    """Return the SubjectPublicKeyInfo DER of a PKCS #8 private key."""
     return public_der(load(private))
 
 
 def load_public(der: bytes) -> PublicKeyTypes:
-    """A key that `public_der` gave."""
+    """Load a public key from SubjectPublicKeyInfo DER."""
     return load_der_public_key(der)
 
 
 def shown(private: bytes, *, pem: bool, pkcs8: bool) -> bytes:
-    """A private key as it was asked for: in its type's own form, which Ed25519 has none of, or in PKCS #8."""
+    """Encode a private key for a response, in the traditional OpenSSL format or PKCS #8 (always for Ed25519)."""
     key = load(private)
-    own = not pkcs8 and not isinstance(key, ed25519.Ed25519PrivateKey)
-    form = PrivateFormat.TraditionalOpenSSL if own else PrivateFormat.PKCS8
+    traditional = not pkcs8 and not isinstance(key, ed25519.Ed25519PrivateKey)
+    form = PrivateFormat.TraditionalOpenSSL if traditional else PrivateFormat.PKCS8
     return key.private_bytes(Encoding.PEM if pem else Encoding.DER, form, NoEncryption()).strip(b"\n" if pem else b"")
 
 
 def fingerprint(public: bytes) -> bytes:
-    """What is equal for equal public keys."""
+    """Return the SHA-256 fingerprint of a DER public key."""
     return hashlib.sha256(public).digest()
 
 
 def signing(private: bytes) -> CertificateIssuerPrivateKeyTypes:
-    """A key that signs certificates."""
+    """Load a PKCS #8 private key for signing certificates."""
     return load(private)

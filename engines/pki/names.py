@@ -1,4 +1,7 @@
-"""Which names a role lets a certificate be for, with Vault's meanings. Upper and lower case are the same in them."""
+"""Validation of common names and subject alternative names (SANs) against a role.
+
+The rules are Vault's. Host names and email addresses are compared case-insensitively.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ _OTHER = re.compile(r"(?P<kind>[0-9]+(\.[0-9]+)+);utf-?8:(?P<text>.+)", re.IGNOR
 
 
 def common_name(role: Role, name: str, caller: Caller) -> str:
-    """A common name that the role allows. Raises InvalidArgument."""
+    """Return the common name if the role allows it. Otherwise raise InvalidArgument."""
     if not name:
         if role.require_cn:
             raise InvalidArgument(
@@ -55,21 +58,23 @@ def common_name(role: Role, name: str, caller: Caller) -> str:
 
 
 def names(role: Role, asked: Names, cn: str, caller: Caller, *, repeat_cn: bool) -> Names:
-    """What a certificate is for. cn: the common name, which stands among the others, too, when `repeat_cn`. Raises
-    InvalidArgument."""
+    """Return the certificate's SANs, including the common name `cn` if `repeat_cn` is set.
+
+    Raise InvalidArgument if the role does not allow one of them.
+    """
     dns, emails = [*asked.dns], [*asked.emails]
     if cn and repeat_cn:
         if "@" in cn:
             emails.insert(0, cn)
         elif is_host(cn):
             dns.insert(0, cn)
-    # With the common name: where cn_validations leaves that unchecked, it is still no host of others.
+    # This includes the common name: even if cn_validations is disabled, it must be allowed to become a SAN.
     if not all(_allowed(role, name, caller) for name in (*dns, *emails)):
         raise InvalidArgument("a subject alternate name is not allowed by this role", field="alt_names")
     if asked.ips and not role.allow_ip_sans:
         raise InvalidArgument("IP addresses are not allowed by this role", field="ip_sans")
-    uris = [filled(one, caller) if role.allowed_uri_sans_template else one for one in role.allowed_uri_sans]
-    _check_each("uri_sans", asked.uris, [one for one in uris if one is not None])
+    uris = [filled(pattern, caller) if role.allowed_uri_sans_template else pattern for pattern in role.allowed_uri_sans]
+    _check_each("uri_sans", asked.uris, [pattern for pattern in uris if pattern is not None])
     _check_each(
         "other_sans", [f"{kind};utf8:{text}" for kind, text in asked.others], map(_other_rule, role.allowed_other_sans)
     )
@@ -83,29 +88,32 @@ def names(role: Role, asked: Names, cn: str, caller: Caller, *, repeat_cn: bool)
 
 
 def subject(role: Role, data: Mapping[str, Any], cn: str) -> Subject:
-    """Whose certificate it is: the role says everything but the name. Raises InvalidArgument."""
+    """Build the subject from the common name, the request's serial_number and user_ids, and the role's attributes.
+
+    Raise InvalidArgument if the role does not allow the serial number or a user id.
+    """
     serial, users = data["serial_number"], data["user_ids"]
     _check_each("serial_number", [serial] if serial else [], role.allowed_serial_numbers)
     _check_each("user_ids", users, role.allowed_user_ids)
-    places = {name: getattr(role, name) for name in SUBJECT}
-    return Subject(common_name=cn, serial_number=serial, user_ids=users, **places)
+    attributes = {name: getattr(role, name) for name in SUBJECT}
+    return Subject(common_name=cn, serial_number=serial, user_ids=users, **attributes)
 
 
 def asked_for(data: Mapping[str, Any]) -> Names:
-    """The names that a request asks for. Raises InvalidArgument."""
-    others = [_OTHER.fullmatch(one) for one in data["other_sans"]]
+    """Parse the SANs in the request parameters. Raise InvalidArgument if any is malformed."""
+    others = [_OTHER.fullmatch(san) for san in data["other_sans"]]
     if not all(others):
         raise InvalidArgument("other_sans must be OID;UTF8:TEXT", field="other_sans")
     try:
-        ips = tuple(str(ipaddress.ip_address(one)) for one in data["ip_sans"])
+        ips = tuple(str(ipaddress.ip_address(san)) for san in data["ip_sans"])
     except ValueError:
         raise InvalidArgument("ip_sans contains an invalid IP address", field="ip_sans") from None
     return Names(
-        dns=tuple(one for one in data["alt_names"] if "@" not in one),
-        emails=tuple(one for one in data["alt_names"] if "@" in one),
+        dns=tuple(san for san in data["alt_names"] if "@" not in san),
+        emails=tuple(san for san in data["alt_names"] if "@" in san),
         ips=ips,
         uris=data["uri_sans"],
-        others=tuple((one["kind"], one["text"]) for one in others if one),
+        others=tuple((san["kind"], san["text"]) for san in others if san),
     )
 
 
@@ -114,58 +122,66 @@ def _allowed(role: Role, name: str, caller: Caller) -> bool:
     user, at, host = name.rpartition("@")
     if at and (not user or "@" in user):
         return False
-    if not name.isprintable():  # a program in C reads a name up to its first zero byte
+    if not name.isprintable():  # C programs would truncate the name at a NUL byte
         return False
-    wild = _WILD.fullmatch(host)
-    if wild and not role.allow_wildcard_certificates:
+    wildcard = _WILD.fullmatch(host)
+    if wildcard and not role.allow_wildcard_certificates:
         return False
-    base = wild["rest"] if wild else host
-    if "*" in base or (at and wild):  # one star, in the first label of a host
+    base = wildcard["rest"] if wildcard else host
+    if "*" in base or (at and wildcard):  # only one wildcard, in the first label of a host name
         return False
     if role.enforce_hostnames and not _HOST.fullmatch(base):
         return False
     if role.allow_any_name:
         return True
-    if role.allow_localhost and _belongs(role, ("localhost", "localdomain"), name, base, bare=True, wild=bool(wild)):
+    if role.allow_localhost and _belongs(
+        role, ("localhost", "localdomain"), name, base, bare=True, wild=bool(wildcard)
+    ):
         return True
-    shown = caller.display_name.lower()
-    if role.allow_token_displayname and shown and _belongs(role, (shown,), name, base, bare=True, wild=bool(wild)):
+    display_name = caller.display_name.lower()
+    if (
+        role.allow_token_displayname
+        and display_name
+        and _belongs(role, (display_name,), name, base, bare=True, wild=bool(wildcard))
+    ):
         return True
-    domains = [filled(one, caller) if role.allowed_domains_template else one for one in role.allowed_domains]
-    known = tuple(in_dns(one).lower() for one in domains if one)
-    if _belongs(role, known, name, base, bare=role.allow_bare_domains, wild=bool(wild)):
+    domains = [filled(domain, caller) if role.allowed_domains_template else domain for domain in role.allowed_domains]
+    normalized = tuple(in_dns(domain).lower() for domain in domains if domain)
+    if _belongs(role, normalized, name, base, bare=role.allow_bare_domains, wild=bool(wildcard)):
         return True
-    return role.allow_glob_domains and any("*" in one and matches(one, name) for one in known)
+    return role.allow_glob_domains and any("*" in domain and matches(domain, name) for domain in normalized)
 
 
 def _belongs(role: Role, domains: Sequence[str], name: str, base: str, *, bare: bool, wild: bool) -> bool:
-    """Whether a name is one of these domains, or below one where the role allows that. base: the host without what
-    stands before "@" and without a wildcard label."""
+    """Return whether a name is one of `domains` (if `bare`) or a subdomain that the role allows.
+
+    base: the host part of the name, without a wildcard label.
+    """
     if bare and (name in domains or (not wild and base in domains)):
         return True
-    return role.allow_subdomains and any(base.endswith(f".{one}") or (wild and base == one) for one in domains)
+    return role.allow_subdomains and any(base.endswith(f".{domain}") or (wild and base == domain) for domain in domains)
 
 
 def _check_each(field: str, asked: Iterable[str], allowed: Iterable[str]) -> None:
-    known = [*allowed]
-    if not all(any(matches(pattern, one) for pattern in known) for one in asked):
+    patterns = [*allowed]
+    if not all(any(matches(pattern, value) for pattern in patterns) for value in asked):
         raise InvalidArgument(f"{field} contains a value that is not allowed by this role", field=field)
 
 
 def _other_rule(rule: str) -> str:
-    found = _OTHER.fullmatch(rule)
-    return f"{found['kind']};utf8:{found['text']}" if found else rule
+    match = _OTHER.fullmatch(rule)
+    return f"{match['kind']};utf8:{match['text']}" if match else rule
 
 
 def is_host(name: str) -> bool:
-    """Whether a name can be that of a host, or of all below one."""
+    """Return whether a name is a valid host name or wildcard host name."""
     name = in_dns(name)
     wild = _WILD.fullmatch(name.lower())
     return bool(_HOST.fullmatch(wild["rest"] if wild else name.lower()))
 
 
 def in_dns(name: str) -> str:
-    """A name as DNS has it, where it has letters beyond ASCII (RFC 5891); as it is when it can be none."""
+    """Return the IDNA encoding (RFC 5891) of a name, or the unchanged name if it cannot be encoded."""
     if name.isascii():
         return name
     user, at, host = name.rpartition("@")
@@ -177,23 +193,23 @@ def in_dns(name: str) -> str:
 
 
 def common_name_of(request: x509.CertificateSigningRequest) -> str:
-    """The common name in a request; "" for none."""
-    found = request.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
-    return str(found[0].value) if found else ""
+    """Return a CSR's common name, or "" if it has none."""
+    attributes = request.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    return str(attributes[0].value) if attributes else ""
 
 
 def of_request(request: x509.CertificateSigningRequest) -> Names:
-    """The names in a request. Raises InvalidArgument for a form that no role can allow."""
+    """Return a CSR's SANs. Raise InvalidArgument if any is malformed or of an unsupported type."""
     try:
-        found = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        sans = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return Names()
     except ValueError:
         raise InvalidArgument("csr contains a name that cannot be parsed", field="csr") from None
-    if any(not isinstance(one, (*_KINDS, x509.OtherName)) for one in found):
+    if any(not isinstance(san, (*_KINDS, x509.OtherName)) for san in sans):
         raise InvalidArgument("csr contains an unsupported type of subject alternative name", field="csr")
-    others = [(one.type_id.dotted_string, _text_of(one.value)) for one in found if isinstance(one, x509.OtherName)]
-    by_kind = {kind: tuple(str(one) for one in found.get_values_for_type(kind)) for kind in _KINDS}
+    others = [(san.type_id.dotted_string, _text_of(san.value)) for san in sans if isinstance(san, x509.OtherName)]
+    by_kind = {kind: tuple(str(san) for san in sans.get_values_for_type(kind)) for kind in _KINDS}
     dns, emails, ips, uris = by_kind.values()
     return Names(dns=dns, emails=emails, ips=ips, uris=uris, others=tuple(others))
 
@@ -202,7 +218,7 @@ _KINDS = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIde
 
 
 def _text_of(value: bytes) -> str:
-    """A UTF8String. Raises InvalidArgument for another form."""
+    """Decode a DER UTF8String. Raise InvalidArgument for any other value."""
     size = value[1] & 0x7F if len(value) > 1 and value[1] & 0x80 else 0
     text = value[2 + size :]
     length = int.from_bytes(value[2 : 2 + size]) if size else (value[1] if len(value) > 1 else -1)

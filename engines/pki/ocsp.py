@@ -1,4 +1,4 @@
-"""Answers to OCSP (RFC 6960): whether a certificate still counts."""
+"""The OCSP responder (RFC 6960), which reports the revocation status of a certificate."""
 
 from __future__ import annotations
 
@@ -21,25 +21,25 @@ CONTENT_TYPE = "application/ocsp-response"
 
 
 async def ask(ctx: HandlerContext, view: StorageView) -> Response:
-    """The request is the body, or the rest of the path."""
+    """Respond to an OCSP request, sent in the body or as base64 in the path."""
     text = ctx.fields.get("request", "")
     try:
-        asked_for: bytes = ctx.data.get("request") or base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
-        request = ocsp.load_der_ocsp_request(asked_for)
-        asked, serial = (request.issuer_name_hash, request.issuer_key_hash), request.serial_number
-        _ = request.hash_algorithm, request.extensions  # read now, so that what is malformed is refused here
-    except (*forms.UNREADABLE, NotImplementedError):  # the last one: it is about several certificates
+        request_der: bytes = ctx.data.get("request") or base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
+        request = ocsp.load_der_ocsp_request(request_der)
+        issuer_hashes, serial = (request.issuer_name_hash, request.issuer_key_hash), request.serial_number
+        _ = request.hash_algorithm, request.extensions  # force parsing, to reject malformed requests here
+    except (*forms.UNREADABLE, NotImplementedError):  # NotImplementedError: a multi-certificate request
         return _refused(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
     settings = (await records.settings(view)).crl
-    issuer = None if settings.ocsp_disabled else await _issuer(view, request, asked)
+    issuer = None if settings.ocsp_disabled else await _issuer(view, request, issuer_hashes)
     if issuer is None:
         return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-    kept = await records.find(view, f"certs/{forms.dashes(serial)}", Certificate) if 0 < serial < 1 << 160 else None
-    revoked = kept.revoked if kept is not None and kept.authority == issuer.authority else 0
+    record = await records.find(view, f"certs/{forms.dashes(serial)}", Certificate) if 0 < serial < 1 << 160 else None
+    revoked = record.revoked if record is not None and record.authority == issuer.authority else 0
     now = int(ctx.now.timestamp())
     private = await records.private_of(view, issuer)
     body = await ctx.compute(
-        _answer, asked_for, issuer.certificate, private, revoked, now, now + settings.ocsp_expiry_s
+        _answer, request_der, issuer.certificate, private, revoked, now, now + settings.ocsp_expiry_s
     )
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body))
 
@@ -55,18 +55,20 @@ async def _issuer(view: StorageView, request: ocsp.OCSPRequest, asked: tuple[byt
         issuer = await records.kept(view, f"issuers/{issuer_id}", Issuer)
         if issuer is None or not issuer.key_id or "ocsp-signing" not in issuer.usage:
             continue
-        own = x509.load_der_x509_certificate(issuer.certificate)
+        ca_cert = x509.load_der_x509_certificate(issuer.certificate)
         name = hashes.Hash(request.hash_algorithm)
-        name.update(own.subject.public_bytes())
-        # The library works the other hash out for a request of its own.
-        of_key = ocsp.OCSPRequestBuilder().add_certificate(own, own, request.hash_algorithm).build().issuer_key_hash
-        if (name.finalize(), of_key) == asked:
+        name.update(ca_cert.subject.public_bytes())
+        # Build a dummy request so that the library computes the issuer key hash.
+        key_hash = (
+            ocsp.OCSPRequestBuilder().add_certificate(ca_cert, ca_cert, request.hash_algorithm).build().issuer_key_hash
+        )
+        if (name.finalize(), key_hash) == asked:
             return issuer
     return None
 
 
 def _answer(asked: bytes, issuer: bytes, private: bytes, revoked: int, now: int, ends: int) -> bytes:
-    request, own = ocsp.load_der_ocsp_request(asked), x509.load_der_x509_certificate(issuer)
+    request, ca_cert = ocsp.load_der_ocsp_request(asked), x509.load_der_x509_certificate(issuer)
     builder = (
         ocsp.OCSPResponseBuilder()
         .add_response_by_hash(
@@ -74,7 +76,7 @@ def _answer(asked: bytes, issuer: bytes, private: bytes, revoked: int, now: int,
             ocsp.OCSPCertStatus.REVOKED if revoked else ocsp.OCSPCertStatus.GOOD,
             _time(now), _time(ends), _time(revoked) if revoked else None, None,
         )
-        .responder_id(ocsp.OCSPResponderEncoding.HASH, own)
+        .responder_id(ocsp.OCSPResponderEncoding.HASH, ca_cert)
     )  # fmt: skip
     for extension in request.extensions:
         if extension.oid == x509.OCSPNonce.oid:

@@ -1,4 +1,4 @@
-"""The policies that a certificate names: object ids, and where one is explained (RFC 5280, 4.2.1.4)."""
+"""Certificate policies (RFC 5280, 4.2.1.4): OIDs with an optional CPS URL and user notice."""
 
 from __future__ import annotations
 
@@ -15,18 +15,21 @@ from holdfast.proto.errors import InvalidArgument
 _OID = re.compile(r"[0-2](\.[0-9]{1,39}){1,32}", re.ASCII)
 _MEMBERS = ("oid", "cps", "notice")
 _TEXT_MAX = 200
-"""Of a notice, as the RFC has it."""
+"""The maximum length of a user notice, from RFC 5280."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class PolicyIdentifiers(Texts):
-    """As Vault takes them: object ids, or JSON objects with oid, cps and notice; in a list, separated by commas, or as
-    one list in JSON. A tuple of object ids and of objects in JSON."""
+    """The policy_identifiers parameter, in the formats that Vault accepts.
+
+    Each item is an OID or a JSON object with oid, cps and notice. The input is a list, a comma-separated string or a
+    JSON array in a string. The parsed value is a tuple of OIDs and JSON-encoded objects.
+    """
 
     kind: ClassVar[str] = "list of object ids"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field."""
+        """Parse and validate the parameter."""
         if isinstance(value, str) and value.lstrip()[:1] in ("[", "{"):
             try:
                 value = json.loads(value)
@@ -34,15 +37,15 @@ class PolicyIdentifiers(Texts):
                 raise InvalidArgument(f"{name} is not valid JSON", field=name) from None
             value = value if isinstance(value, list) else [value]
         if isinstance(value, list):
-            value = [json.dumps(one, separators=(",", ":")) if isinstance(one, dict) else one for one in value]
-        found = super().read(value, name)
-        for one in found:
-            _parts(one, name)
-        return found
+            value = [json.dumps(item, separators=(",", ":")) if isinstance(item, dict) else item for item in value]
+        identifiers = super().read(value, name)
+        for item in identifiers:
+            _parts(item, name)
+        return identifiers
 
 
 def information(identifier: str) -> x509.PolicyInformation:
-    """What a certificate says of a policy."""
+    """Convert a policy identifier to its X.509 representation."""
     parts = _parts(identifier, "policy_identifiers")
     qualifiers: list[str | x509.UserNotice] = [parts["cps"]] if parts["cps"] else []
     if parts["notice"]:
@@ -51,14 +54,14 @@ def information(identifier: str) -> x509.PolicyInformation:
 
 
 def _parts(identifier: str, name: str) -> dict[str, str]:
-    """Each of _MEMBERS. Raises InvalidArgument."""
+    """Parse a policy identifier into oid, cps and notice. Raise InvalidArgument if it is malformed."""
     try:
-        given = json.loads(identifier) if identifier.startswith("{") else {"oid": identifier}
+        parsed = json.loads(identifier) if identifier.startswith("{") else {"oid": identifier}
     except (ValueError, RecursionError):
-        given = {}
-    parts = {member: given.get(member) or "" for member in _MEMBERS}
-    texts = all(isinstance(value, str) for value in parts.values())
-    if not texts or not given.keys() <= set(_MEMBERS) or not _OID.fullmatch(parts["oid"]):
+        parsed = {}
+    parts = {key: parsed.get(key) or "" for key in _MEMBERS}
+    all_strings = all(isinstance(value, str) for value in parts.values())
+    if not all_strings or not parsed.keys() <= set(_MEMBERS) or not _OID.fullmatch(parts["oid"]):
         raise InvalidArgument(f'each item of {name} must be an OID or {{"oid": …, "cps": …, "notice": …}}', field=name)
     if len(parts["notice"]) > _TEXT_MAX or not parts["cps"].isascii():
         raise InvalidArgument(

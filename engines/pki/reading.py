@@ -1,4 +1,4 @@
-"""What anybody may fetch: authorities, their chains and lists, and certificates by their serial number."""
+"""The endpoints that fetch CA certificates, chains, CRLs and issued certificates."""
 
 from __future__ import annotations
 
@@ -25,81 +25,77 @@ _CRL = "X509 CRL"
 
 
 async def issuer_json(ctx: HandlerContext, view: StorageView) -> Response:
-    """An issuer without its settings."""
-    whole = (await issuers.read(ctx, view)).data or {}
-    return Response(data={name: whole[name] for name in ("certificate", "ca_chain", "issuer_id", "issuer_name")})
+    """Return an issuer's certificate, chain, id and name, without its settings."""
+    details = (await issuers.read(ctx, view)).data or {}
+    return Response(data={name: details[name] for name in ("certificate", "ca_chain", "issuer_id", "issuer_name")})
 
 
 async def issuer_der(ctx: HandlerContext, view: StorageView) -> Response:
-    """An issuer's certificate."""
+    """Return an issuer's certificate in DER."""
     return _raw(DER, (await _issuer(ctx, view)).certificate)
 
 
 async def issuer_pem(ctx: HandlerContext, view: StorageView) -> Response:
-    """The same as text."""
     return _raw(PEM, f"{forms.pem((await _issuer(ctx, view)).certificate)}\n".encode())
 
 
 async def chain(ctx: HandlerContext, view: StorageView) -> Response:
-    """The default issuer and those above it."""
+    """Return the default issuer's CA chain in PEM."""
     return _raw(PEM, f"{_bundle(await _issuer(ctx, view))}\n".encode())
 
 
 async def crl_der(ctx: HandlerContext, view: StorageView) -> Response:
-    """What an issuer has revoked."""
+    """Return an issuer's CRL in DER."""
     return _raw(CRL_DER, await _list(ctx, view))
 
 
 async def crl_pem(ctx: HandlerContext, view: StorageView) -> Response:
-    """The same as text."""
     return _raw(CRL_PEM, f"{forms.pem(await _list(ctx, view), _CRL)}\n".encode())
 
 
 async def crl_json(ctx: HandlerContext, view: StorageView) -> Response:
-    """The same in an ordinary answer."""
+    """Return an issuer's PEM CRL in a JSON response."""
     return Response(data={"crl": f"{forms.pem(await _list(ctx, view), _CRL)}\n"})
 
 
 async def delta_der(ctx: HandlerContext, view: StorageView) -> Response:
-    """What it has revoked since its latest whole list."""
+    """Return an issuer's delta CRL in DER."""
     return _raw(CRL_DER, await _list(ctx, view, delta=True))
 
 
 async def delta_pem(ctx: HandlerContext, view: StorageView) -> Response:
-    """The same as text."""
     return _raw(CRL_PEM, f"{forms.pem(await _list(ctx, view, delta=True), _CRL)}\n".encode())
 
 
 async def certificate(ctx: HandlerContext, view: StorageView) -> Response:
-    """A certificate by its serial number; ca, ca_chain and crl stand for those."""
+    """Return a certificate by serial number. The names ca, ca_chain, crl and delta-crl return those objects."""
     name = ctx.fields["serial"]
     if name in ("crl", "delta-crl"):
-        made = await _list(ctx, view, delta=name != "crl")
-        return Response(data=_told(forms.pem(made, _CRL), 0))
+        crl = await _list(ctx, view, delta=name != "crl")
+        return Response(data=_told(forms.pem(crl, _CRL), 0))
     if name in ("ca", "ca_chain"):
         issuer = await _issuer(ctx, view)
         text = forms.pem(issuer.certificate) if name == "ca" else _bundle(issuer)
-        own = x509.load_der_x509_certificate(issuer.certificate)
-        more = {"ca_chain": text} if name == "ca_chain" else {}
-        return Response(data=_told(text, issuer.revoked) | {"authority_key_id": authority_key_id(own)} | more)
-    found = await _kept(ctx, view)
-    own = x509.load_der_x509_certificate(found.certificate)
-    more = {"authority_key_id": authority_key_id(own), "issuer_id": found.issuer_id}
-    return Response(data=_told(f"{forms.pem(found.certificate)}\n", found.revoked) | more)
+        parsed = x509.load_der_x509_certificate(issuer.certificate)
+        extra = {"ca_chain": text} if name == "ca_chain" else {}
+        return Response(data=_told(text, issuer.revoked) | {"authority_key_id": authority_key_id(parsed)} | extra)
+    record = await _kept(ctx, view)
+    parsed = x509.load_der_x509_certificate(record.certificate)
+    extra = {"authority_key_id": authority_key_id(parsed), "issuer_id": record.issuer_id}
+    return Response(data=_told(f"{forms.pem(record.certificate)}\n", record.revoked) | extra)
 
 
 async def certificate_der(ctx: HandlerContext, view: StorageView) -> Response:
-    """A certificate as it is."""
+    """Return a stored certificate in DER."""
     return _raw(DER, (await _kept(ctx, view)).certificate)
 
 
 async def certificate_pem(ctx: HandlerContext, view: StorageView) -> Response:
-    """The same as text."""
     return _raw(PEM, f"{forms.pem((await _kept(ctx, view)).certificate)}\n".encode())
 
 
 async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
-    """The serial numbers of those that were kept."""
+    """List the serial numbers of the stored certificates."""
 
     async def serials(after: str) -> AsyncGenerator[str, None]:
         async for name in scan(view, "certs", after.replace(":", "-")):
@@ -114,10 +110,10 @@ async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _kept(ctx: HandlerContext, view: StorageView) -> Certificate:
     serial = forms.read_serial(ctx.fields["serial"])
-    found = None if serial is None else await records.find(view, f"certs/{forms.dashes(serial)}", Certificate)
-    if found is None:
+    record = None if serial is None else await records.find(view, f"certs/{forms.dashes(serial)}", Certificate)
+    if record is None:
         raise NotFound("no certificate with this serial number exists")
-    return found
+    return record
 
 
 async def _issuer(ctx: HandlerContext, view: StorageView) -> Issuer:
@@ -132,7 +128,7 @@ async def _list(ctx: HandlerContext, view: StorageView, *, delta: bool = False) 
 
 
 def _bundle(issuer: Issuer) -> str:
-    return "\n".join(forms.pem(one) for one in issuer.chain)
+    return "\n".join(forms.pem(der) for der in issuer.chain)
 
 
 def _raw(content_type: str, body: bytes) -> Response:

@@ -1,14 +1,14 @@
-"""What a PKI mount stores, and finding it again.
+"""The stored records of a PKI mount, and functions that load them.
 
-index              the names and defaults of keys and issuers (`Index`)
-settings           the mount's settings (`Settings`)
-keys/<id>          a private key (`Key`)
-issuers/<id>       a certificate that may sign (`Issuer`)
-roles/<name>       a role (`role.Role`)
-certs/<serial>     a certificate that was signed (`Certificate`)
-revoked/<mark>     of an authority (`authority_of`): how often it took something back (`Revocations`)
-taken/<mark>/<n>   what it took back, a page of it (`Page`)
-tidy               the latest tidying (`tidying.Tidying`)
+index                  names and defaults of keys and issuers (`Index`)
+settings               the mount's configuration (`Settings`)
+keys/<id>              a private key (`Key`)
+issuers/<id>           a CA certificate and its settings (`Issuer`)
+roles/<name>           a role (`role.Role`)
+certs/<serial>         an issued certificate (`Certificate`)
+revoked/<authority>    a CA's revocation summary (`Revocations`); `authority_of` computes <authority>
+taken/<authority>/<n>  page n of a CA's revocation entries (`Page`)
+tidy                   the latest tidy operation (`Tidying`)
 """
 
 from __future__ import annotations
@@ -28,20 +28,22 @@ from holdfast.proto.errors import InvalidArgument
 
 USAGES = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-only")
 ISSUERS_MAX = 1000
-"""How many issuers, and how many keys, a mount may have."""
+"""The maximum number of issuers, and of keys, in a mount."""
 
 T = TypeVar("T", bound="Record")
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
-    """All that is stored says its format."""
+    """Base class of stored records. Each record carries its format version."""
 
     format: int = 1
 
 
 class Urls(msgspec.Struct, frozen=True, kw_only=True):
-    """Where those who check a certificate look. templating: whether {{issuer_id}}, {{cluster_path}} and
-    {{cluster_aia_path}} stand for something in them."""
+    """The AIA, CRL and OCSP URLs to embed in certificates.
+
+    templating: whether to expand {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} in the URLs.
+    """
 
     issuing_certificates: tuple[str, ...] = ()
     crl_distribution_points: tuple[str, ...] = ()
@@ -51,8 +53,12 @@ class Urls(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """expiry_s: how long a list is valid. ocsp_expiry_s: how long an answer is. delta_s: how often a delta is made.
-    since: when these were written (Unix time): lists made then have higher numbers than those before."""
+    """The CRL and OCSP configuration.
+
+    expiry_s, ocsp_expiry_s: the validity periods of a CRL and of an OCSP response.
+    delta_s: the delta_rebuild_interval parameter, stored for compatibility.
+    since: when the configuration was written (Unix time). Later CRLs have higher CRL numbers than earlier ones.
+    """
 
     expiry_s: int = 72 * 3600
     disabled: bool = False
@@ -66,7 +72,7 @@ class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AutoTidy(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether, how often and what is tidied without being asked."""
+    """The auto-tidy configuration."""
 
     enabled: bool = False
     interval_s: int = 12 * 3600
@@ -78,7 +84,7 @@ class AutoTidy(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Settings(Record, frozen=True, kw_only=True):
-    """path, aia_path: the mount's address, for templates."""
+    """The mount's configuration. `path` and `aia_path` are the mount's URLs, used in URL templates."""
 
     urls: Urls = Urls()
     crl: CrlSettings = CrlSettings()
@@ -88,8 +94,11 @@ class Settings(Record, frozen=True, kw_only=True):
 
 
 class Known(msgspec.Struct, frozen=True, kw_only=True):
-    """An issuer or a key in the index. key_id, serial: of an issuer; key_id is "" for one whose key is elsewhere.
-    fingerprint: equal for equal certificates of issuers and for equal public halves of keys."""
+    """The index entry of an issuer or a key.
+
+    key_id, serial: set for issuers only. key_id is "" if the issuer's private key is not in this mount.
+    fingerprint: the hash of the issuer's certificate or of the public key, used to detect duplicates.
+    """
 
     name: str = ""
     key_id: str = ""
@@ -98,7 +107,10 @@ class Known(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Index(Record, frozen=True, kw_only=True):
-    """What there is, by id. follows: whether the newest issuer becomes the default one."""
+    """The mount's issuers and keys by id, and the ids of the default issuer and key.
+
+    follows: whether each new issuer becomes the default.
+    """
 
     issuers: dict[str, Known] = {}
     keys: dict[str, Known] = {}
@@ -108,7 +120,7 @@ class Index(Record, frozen=True, kw_only=True):
 
 
 class Key(Record, frozen=True, kw_only=True):
-    """private: PKCS #8."""
+    """A private key, encoded as PKCS #8."""
 
     private: bytes
     type: str
@@ -118,13 +130,16 @@ class Key(Record, frozen=True, kw_only=True):
 
 
 class Issuer(Record, frozen=True, kw_only=True):
-    """certificate: DER.
-    authority: see `authority_of`.
-    chain: it and those above it that the mount has, or as somebody arranged them (manual: their ids).
-    usage: of USAGES.
-    beyond: what happens to a certificate that would outlive it: err, truncate or permit.
-    urls: its own, in place of the mount's.
-    revoked: a Unix time; 0 when it was not.
+    """A CA certificate and its settings.
+
+    certificate: the certificate in DER.
+    authority: the CA's identifier, from `authority_of`.
+    chain: the certificate, followed by its parent CAs in this mount or by the manual chain.
+    manual: the issuer ids of the manual chain.
+    usage: a subset of USAGES.
+    beyond: what to do if a certificate would expire after the issuer: err, truncate or permit.
+    urls: the issuer's own URLs, which override the mount's.
+    revoked: the revocation time (Unix time), or 0.
     """
 
     certificate: bytes
@@ -139,8 +154,12 @@ class Issuer(Record, frozen=True, kw_only=True):
 
 
 class Certificate(Record, frozen=True, kw_only=True):
-    """expires, revoked: Unix times; revoked is 0 while it counts. authority: that of its issuer. account: that of ACME
-    for which it was signed."""
+    """An issued certificate.
+
+    expires, revoked: Unix times. revoked is 0 if the certificate is not revoked.
+    authority: the identifier of the issuing CA, from `authority_of`.
+    account: the ACME account that ordered the certificate, if any.
+    """
 
     certificate: bytes
     issuer_id: str
@@ -151,7 +170,7 @@ class Certificate(Record, frozen=True, kw_only=True):
 
 
 async def kept(view: StorageView, path: str, kind: type[T]) -> T | None:
-    """As `find`, for small records without a secret that are read often."""
+    """Like `find`, but cached. Use it for small, frequently read records that contain no secret."""
     return await view.parsed(path, _PARSERS[kind])
 
 
@@ -163,34 +182,37 @@ _PARSERS: dict[type[Any], Any] = {kind: _parser(kind) for kind in (Index, Settin
 
 
 async def index(view: StorageView) -> Index:
-    """What there is."""
+    """Return the index of issuers and keys."""
     return await kept(view, "index", Index) or Index()
 
 
 async def settings(view: StorageView) -> Settings:
-    """The mount's settings."""
+    """Return the mount's configuration."""
     return await kept(view, "settings", Settings) or Settings()
 
 
 def resolve(known: dict[str, Known], reference: str, default: str) -> str:
-    """The id that an id, a name or "default" stands for; "" for nothing that is there."""
+    """Resolve an id, a name or "default" to an id. Return "" if nothing matches."""
     if reference == "default":
         return default
-    return reference if reference in known else next((i for i, one in known.items() if one.name == reference), "")
+    return reference if reference in known else next((i for i, entry in known.items() if entry.name == reference), "")
 
 
 async def issuer_of(view: StorageView, reference: str, usage: str = "") -> tuple[str, Issuer]:
-    """An issuer and its id. usage: what it must be allowed to do. Raises InvalidArgument."""
-    there = await index(view)
-    found = resolve(there.issuers, reference, there.issuer)
-    if not found:
+    """Return the id and the record of the referenced issuer.
+
+    Raise InvalidArgument if the issuer does not exist or cannot be used for `usage`.
+    """
+    mount_index = await index(view)
+    issuer_id = resolve(mount_index.issuers, reference, mount_index.issuer)
+    if not issuer_id:
         raise InvalidArgument(
             "the mount has no default issuer: generate one at root/generate/internal, or import one at config/ca"
             if reference == "default"
             else "the mount has no such issuer",
             field="issuer_ref",
         )
-    issuer = await kept(view, f"issuers/{found}", Issuer)
+    issuer = await kept(view, f"issuers/{issuer_id}", Issuer)
     assert issuer is not None, "the index names what is there"
     if usage and usage not in issuer.usage:
         raise InvalidArgument(
@@ -198,11 +220,11 @@ async def issuer_of(view: StorageView, reference: str, usage: str = "") -> tuple
         )
     if usage == "issuing-certificates" and issuer.revoked:
         raise InvalidArgument("the issuer was revoked", field="issuer_ref")
-    return found, issuer
+    return issuer_id, issuer
 
 
 async def private_of(view: StorageView, issuer: Issuer) -> bytes:
-    """The key of an issuer. Raises InvalidArgument."""
+    """Return an issuer's private key. Raise InvalidArgument if the key is not in this mount."""
     key = await find(view, f"keys/{issuer.key_id}", Key) if issuer.key_id else None
     if key is None:
         raise InvalidArgument(
@@ -212,18 +234,21 @@ async def private_of(view: StorageView, issuer: Issuer) -> bytes:
 
 
 def authority_of(certificate: x509.Certificate) -> str:
-    """Equal for issuers of one name and key, such as one that was signed anew, or deleted and brought again: whoever
-    checks a certificate takes the list of any of them."""
+    """Return a CA identifier derived from the certificate's subject and public key.
+
+    Reissued and reimported issuers get the same identifier, and so share revocations, because a verifier accepts the
+    CRL of any of them.
+    """
     key = certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return hashlib.sha256(certificate.subject.public_bytes() + key).hexdigest()[:32]
 
 
 def new_id(ctx: HandlerContext) -> str:
-    """A random id in the form of a UUID."""
+    """Return a random id in UUID format."""
     text = ctx.random_bytes(16).hex()
     return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
 
 def new_serial(ctx: HandlerContext) -> int:
-    """A random serial number of at most 20 bytes that is positive."""
+    """Return a random positive serial number of at most 20 bytes."""
     return int.from_bytes(ctx.random_bytes(20)) >> 1 | 1

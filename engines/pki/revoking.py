@@ -1,8 +1,8 @@
-"""Taking certificates back, and telling of it: revocation lists and answers to OCSP.
+"""Certificate revocation and CRL generation.
 
-A list is made when it is asked for, from the pages of what was revoked, and kept in memory until something else is
-revoked or its time is over (`Lists`). So every node serves it, and a revocation costs one small write however many
-there were before.
+A CRL is built on demand from the pages of revocation entries, and cached in memory until the next revocation or the end
+of its rebuild period (`Lists`). Every node can therefore serve it, and a revocation costs one small write regardless of
+the CRL's size.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from holdfast.engines.pki.records import Certificate, Issuer, Record
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 PAGE_SIZE = 500
-"""How many revocations one record holds."""
+"""The maximum number of revocation entries in a page."""
 
 LATE_S = 30
-"""How far clocks may differ without a list being refused, or lacking something, for it."""
+"""The clock skew that is tolerated without a CRL being rejected or a delta CRL missing entries."""
 
 REVOKE: Mapping[str, Field] = {
     "serial_number": Text("The certificate's serial number, with colons or dashes."),
@@ -47,7 +47,7 @@ REVOKE_WITH_KEY: Mapping[str, Field] = {
 
 
 class Revocations(Record, frozen=True, kw_only=True):
-    """How many pages there are, how often something was revoked, and when last (Unix time)."""
+    """A CA's revocation summary: the number of pages, a change counter and the last revocation time (Unix time)."""
 
     pages: int = 0
     count: int = 0
@@ -55,35 +55,35 @@ class Revocations(Record, frozen=True, kw_only=True):
 
 
 class Page(Record, frozen=True, kw_only=True):
-    """Serial number, when it was revoked and when it would have ended, one after the other."""
+    """A page of revocation entries, each a tuple of serial number, revocation time and certificate expiry."""
 
     taken: tuple[tuple[bytes, int, int], ...] = ()
 
 
 class Lists:
-    """An issuer's revocations, and the lists made of them, while nothing changes."""
+    """A CA's revocation summary and the CRLs built from it, cached until the summary changes."""
 
     __slots__ = ("made", "making", "revocations")
 
     def __init__(self, record: bytes | None) -> None:
         self.revocations = records.decoded(Revocations, record) or Revocations()
         self.made: dict[Any, bytes] = {}
-        self.making = asyncio.Lock()  # anybody may ask: a list is made once, however many wait for it
+        self.making = asyncio.Lock()  # CRLs are public: concurrent requests share one build
 
 
 async def revoke(ctx: HandlerContext, view: StorageView) -> Response:
-    """Take a certificate back."""
+    """Revoke a certificate."""
     return await _revoked(ctx, view, *await named(view, ctx.data["certificate"], ctx.data["serial_number"]))
 
 
 async def revoke_with_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """The same for who has its key."""
-    serial, found = await named(view, ctx.data["certificate"], ctx.data["serial_number"])
+    """Revoke a certificate for a caller who presents its private key."""
+    serial, record = await named(view, ctx.data["certificate"], ctx.data["serial_number"])
     private = keys.read_pem(ctx.data["private_key"], "private_key")
-    own = x509.load_der_x509_certificate(found.certificate).public_key()
-    if keys.public_of(private) != keys.public_der(own):
+    public_key = x509.load_der_x509_certificate(record.certificate).public_key()
+    if keys.public_of(private) != keys.public_der(public_key):
         raise InvalidArgument("private_key does not match the certificate", field="private_key")
-    return await _revoked(ctx, view, serial, found)
+    return await _revoked(ctx, view, serial, record)
 
 
 async def _revoked(ctx: HandlerContext, view: StorageView, serial: int, found: Certificate) -> Response:
@@ -93,85 +93,85 @@ async def _revoked(ctx: HandlerContext, view: StorageView, serial: int, found: C
 
 
 async def revoke_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Take an issuer back: it signs nothing more, and who is above it says so where that is here."""
+    """Revoke an issuer, so that it issues no more certificates. If its parent is in this mount, add it to that CRL."""
     issuer_id, issuer = await records.issuer_of(view, ctx.fields["issuer"])
     if not issuer.revoked:
         now = int(ctx.now.timestamp())
         records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, revoked=now))
         certificate = x509.load_der_x509_certificate(issuer.certificate)
-        if certificate.issuer != certificate.subject and (kept := await _signed_here(view, certificate)):
-            await taken_back(view, certificate.serial_number, kept, ctx.now)
+        if certificate.issuer != certificate.subject and (record := await _signed_here(view, certificate)):
+            await taken_back(view, certificate.serial_number, record, ctx.now)
     return await issuers.read(ctx, view)
 
 
 async def taken_back(view: StorageView, serial: int, found: Certificate, now: datetime) -> Certificate:
-    """Write that a certificate counts no more, if it is not written yet."""
+    """Record a certificate's revocation and return the updated record. Idempotent."""
     if found.revoked:
         return found
-    moment = int(now.timestamp())
+    revoked_at = int(now.timestamp())
     name = f"revoked/{found.authority}"
     before = await records.find(view, name, Revocations) or Revocations()
     number = max(before.pages, 1)
     page = await records.find(view, f"taken/{found.authority}/{number}", Page) or Page()
     if len(page.taken) >= PAGE_SIZE:
         number, page = number + 1, Page()
-    line = (serial.to_bytes(20), moment, found.expires)
-    records.save(view, f"taken/{found.authority}/{number}", Page(taken=(*page.taken, line)))
-    changed = Revocations(pages=number, count=before.count + 1, latest=max(moment, before.latest))
+    entry = (serial.to_bytes(20), revoked_at, found.expires)
+    records.save(view, f"taken/{found.authority}/{number}", Page(taken=(*page.taken, entry)))
+    changed = Revocations(pages=number, count=before.count + 1, latest=max(revoked_at, before.latest))
     records.save(view, name, changed)
-    revoked = msgspec.structs.replace(found, revoked=moment)
+    revoked = msgspec.structs.replace(found, revoked=revoked_at)
     records.save(view, f"certs/{forms.dashes(serial)}", revoked)
     return revoked
 
 
 async def end_of_lease(context: LeaseContext, view: StorageView) -> None:
-    """A certificate's lease has ended."""
+    """Revoke the certificate of a terminated lease, unless the certificate has expired."""
     name = str(context.private["serial"])
-    found = await records.find(view, f"certs/{name}", Certificate)
+    record = await records.find(view, f"certs/{name}", Certificate)
     serial = forms.read_serial(name)
-    if found is not None and serial is not None and found.expires > context.now.timestamp():
-        await taken_back(view, serial, found, context.now)
+    if record is not None and serial is not None and record.expires > context.now.timestamp():
+        await taken_back(view, serial, record, context.now)
 
 
 async def list_revoked(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """The serial numbers of what was revoked."""
-    found: list[str] = []
+    """List the serial numbers of revoked certificates."""
+    serials: list[str] = []
     async for authority in scan(view, "revoked"):
-        head = await records.find(view, f"revoked/{authority}", Revocations) or Revocations()
-        async for serial, _, _ in paced(await _all(view, authority, head)):
-            found.append(forms.colons(int.from_bytes(serial)))
-    if not found:
+        summary = await records.find(view, f"revoked/{authority}", Revocations) or Revocations()
+        async for serial, _, _ in paced(await _all(view, authority, summary)):
+            serials.append(forms.colons(int.from_bytes(serial)))
+    if not serials:
         raise NotFound("no certificates are revoked")
-    return Response(data={"keys": sorted(found)})
+    return Response(data={"keys": sorted(serials)})
 
 
-# --- lists
+# --- CRLs
 
 
 async def crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) -> bytes:
-    """An issuer's list, or what came after its latest whole list."""
+    """Return an issuer's complete or delta CRL in DER."""
     _, issuer = await records.issuer_of(view, ctx.fields.get("issuer", "default"), "crl-signing")
     settings, now = (await records.settings(view)).crl, int(ctx.now.timestamp())
     if delta and not settings.delta:
         raise NotFound("delta CRLs are disabled: write enable_delta=true to config/crl")
     lists = await view.parsed(f"revoked/{issuer.authority}", Lists)
-    head = lists.revocations
+    summary = lists.revocations
     period = settings.expiry_s - settings.grace_s if settings.auto_rebuild else settings.expiry_s // 4
-    base = max(now - now % max(1, period), settings.since)  # every whole list since then goes with a delta
-    begins = max(base, head.latest)
-    key = (delta, begins, head.count, settings, issuer.certificate)
+    base = max(now - now % max(1, period), settings.since)  # a delta applies to any complete CRL since then
+    this_update = max(base, summary.latest)
+    key = (delta, this_update, summary.count, settings, issuer.certificate)
     async with lists.making:
         if key not in lists.made:
-            taken = () if settings.disabled else await _all(view, issuer.authority, head)
+            entries = () if settings.disabled else await _all(view, issuer.authority, summary)
             if delta:
-                taken = tuple(one for one in taken if one[1] >= base - LATE_S)
-            made = await ctx.compute(
-                _list, taken, begins, begins + settings.expiry_s, begins << 32 | head.count,
+                entries = tuple(item for item in entries if item[1] >= base - LATE_S)
+            der = await ctx.compute(
+                _list, entries, this_update, this_update + settings.expiry_s, this_update << 32 | summary.count,
                 base << 32 if delta else -1, issuer.certificate, await records.private_of(view, issuer),
             )  # fmt: skip
-            for old in [one for one in lists.made if one[0] == delta and one[-1] == issuer.certificate]:
+            for old in [item for item in lists.made if item[0] == delta and item[-1] == issuer.certificate]:
                 del lists.made[old]
-            lists.made[key] = made
+            lists.made[key] = der
         return lists.made[key]
 
 
@@ -184,21 +184,21 @@ def _list(
     issuer: bytes,
     private: bytes,
 ) -> bytes:
-    """A revocation list. base: the number of the list that it goes on from; -1 for a whole one."""
-    own = x509.load_der_x509_certificate(issuer)
+    """Build and sign a CRL. `base` is the base CRL number for a delta CRL, or -1 for a complete CRL."""
+    ca_cert = x509.load_der_x509_certificate(issuer)
     revoked = [
         x509.RevokedCertificateBuilder()
         .serial_number(int.from_bytes(serial))
-        .revocation_date(datetime.fromtimestamp(moment, UTC))
+        .revocation_date(datetime.fromtimestamp(revoked_at, UTC))
         .build()
-        for serial, moment, _ in taken
+        for serial, revoked_at, _ in taken
     ]
     builder = (
-        x509.CertificateRevocationListBuilder(revoked_certificates=revoked)  # adding one by one copies all each time
-        .issuer_name(own.subject)
+        x509.CertificateRevocationListBuilder(revoked_certificates=revoked)  # adding entries singly is quadratic
+        .issuer_name(ca_cert.subject)
         .last_update(datetime.fromtimestamp(begins - LATE_S, UTC))
         .next_update(datetime.fromtimestamp(ends, UTC))
-        .add_extension(certificates.authority_id(own), critical=False)
+        .add_extension(certificates.authority_id(ca_cert), critical=False)
         .add_extension(x509.CRLNumber(number), critical=False)
     )
     if base >= 0:
@@ -208,23 +208,26 @@ def _list(
 
 
 async def rotate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Lists are made when they are asked for, so that there is nothing to do."""
+    """Do nothing, because CRLs are built on demand."""
     return Response(data={"success": True})
 
 
 async def _all(view: StorageView, authority: str, head: Revocations) -> Sequence[tuple[bytes, int, int]]:
-    found: list[tuple[bytes, int, int]] = []
+    entries: list[tuple[bytes, int, int]] = []
     for number in range(1, head.pages + 1):
         page = await records.find(view, f"taken/{authority}/{number}", Page)
-        found += page.taken if page else ()
-    return tuple(found)
+        entries += page.taken if page else ()
+    return tuple(entries)
 
 
-# --- finding
+# --- certificate lookup
 
 
 async def named(view: StorageView, pem: str, serial_number: str = "") -> tuple[int, Certificate]:
-    """The certificate that somebody sends, or names. Raises InvalidArgument, and FailedPrecondition for an issuer's."""
+    """Return the serial number and record of a certificate identified by PEM or by serial number.
+
+    Raise InvalidArgument if this mount did not issue it, and FailedPrecondition if it is an issuer's certificate.
+    """
     if pem:
         certificate = forms.read_certificate(pem, "certificate")
         serial: int | None = certificate.serial_number
@@ -232,18 +235,18 @@ async def named(view: StorageView, pem: str, serial_number: str = "") -> tuple[i
         certificate, serial = None, forms.read_serial(serial_number)
     else:
         raise InvalidArgument("send either serial_number or certificate", field="serial_number")
-    found = None if serial is None else await records.find(view, f"certs/{forms.dashes(serial)}", Certificate)
-    if found is None and certificate is not None:
-        found = await _signed_here(view, certificate)
-    if found is None or serial is None:
+    record = None if serial is None else await records.find(view, f"certs/{forms.dashes(serial)}", Certificate)
+    if record is None and certificate is not None:
+        record = await _signed_here(view, certificate)
+    if record is None or serial is None:
         raise InvalidArgument("this mount issued no certificate with this serial number", field="serial_number")
-    if any(known.serial == forms.colons(serial) for known in (await records.index(view)).issuers.values()):
+    if any(entry.serial == forms.colons(serial) for entry in (await records.index(view)).issuers.values()):
         raise FailedPrecondition("the certificate belongs to an issuer: revoke it at issuer/<name>/revoke")
-    return serial, found
+    return serial, record
 
 
 async def _signed_here(view: StorageView, certificate: x509.Certificate) -> Certificate | None:
-    """The record of a certificate that was not kept; None when no issuer of the mount has signed it."""
+    """Build a record for a certificate that was not stored. Return None if no issuer of this mount signed it."""
     for issuer_id in (await records.index(view)).issuers:
         issuer = await records.kept(view, f"issuers/{issuer_id}", Issuer)
         try:

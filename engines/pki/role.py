@@ -1,4 +1,4 @@
-"""What a role lets be signed, for how long, and what is to stand in it. Members and meanings are Vault's."""
+"""PKI roles: the allowed names, validity and contents of certificates. The parameters are Vault's."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ANY_KEY = "any"
 
 
 def flag(help_: str, *, default: bool = False) -> Boolean:
-    """A yes or no."""
+    """Return a boolean parameter that defaults to false unless `default` is set."""
     return Boolean(help_, default=default)
 
 
@@ -95,7 +95,7 @@ MEMBERS: Mapping[str, Field] = {
 
 
 class Role(Record, frozen=True, kw_only=True):
-    """See MEMBERS."""
+    """A stored role. MEMBERS describes the fields."""
 
     issuer_ref: str = "default"
     ttl: int = 0
@@ -151,11 +151,11 @@ VERBATIM = Role(
     allowed_other_sans=("*",), allowed_serial_numbers=("*",), allowed_user_ids=("*",), cn_validations=("disabled",),
     server_flag=False, client_flag=False, key_usage=("DigitalSignature", "KeyAgreement", "KeyEncipherment"),
 )  # fmt: skip
-"""What signs a request as it is."""
+"""The permissive role that sign-verbatim uses."""
 
 
 def made(data: Mapping[str, Any]) -> Role:
-    """The role that a request describes. Raises InvalidArgument."""
+    """Build a role from request parameters. Raise InvalidArgument if they are invalid."""
     role = Role(**{name: data[name] for name in MEMBERS} | {"key_type": data["key_type"] or keys.USUAL})
     if 0 < role.max_ttl < role.ttl:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
@@ -168,16 +168,16 @@ def made(data: Mapping[str, Any]) -> Role:
 
 
 def shown(role: Role) -> dict[str, Any]:
-    """A role as Vault shows it."""
-    found = {name: getattr(role, name) for name in MEMBERS}
+    """Return a role in Vault's response format."""
+    values = {name: getattr(role, name) for name in MEMBERS}
     return {name: list(value) if isinstance(value, Sequence) and not isinstance(value, str) else value
-            for name, value in found.items()}  # fmt: skip
+            for name, value in values.items()}  # fmt: skip
 
 
 CHANGES: Mapping[str, Field] = {name: dataclasses.replace(member, default=None) for name, member in MEMBERS.items()}
-"""The same for a request that changes some of them."""
+"""The role parameters without defaults, for PATCH requests."""
 
 
 def sent(data: Mapping[str, Any]) -> dict[str, Any]:
-    """What of a request was sent."""
+    """Return only the parameters that the request contains."""
     return {name: value for name, value in data.items() if value is not None}

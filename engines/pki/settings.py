@@ -1,4 +1,4 @@
-"""The settings of a mount: where to look, how lists are made, its address."""
+"""The config/urls, config/crl and config/cluster endpoints."""
 
 from __future__ import annotations
 
@@ -42,42 +42,40 @@ _CRL = {
 
 
 async def read_urls(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Where those who check certificates look."""
+    """Return the AIA, CRL and OCSP URLs."""
     urls = (await records.settings(view)).urls
     return Response(data={name: list(getattr(urls, name)) for name in URLS} | {"enable_templating": urls.templating})
 
 
 async def write_urls(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change that."""
     settings = await records.settings(view)
     changes: dict[str, Any] = {name: ctx.data[name] for name in URLS if ctx.data[name] is not None}
     if ctx.data["enable_templating"] is not None:
         changes["templating"] = ctx.data["enable_templating"]
     for name in URLS:
-        if any("://" not in place and "{{" not in place for place in changes.get(name, ())):
+        if any("://" not in url and "{{" not in url for url in changes.get(name, ())):
             raise InvalidArgument(f"{name} must be URLs such as http://ca.example.com/crl", field=name)
     _store(view, settings, urls=msgspec.structs.replace(settings.urls, **changes))
     return await read_urls(ctx, view)
 
 
 async def read_crl(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """How lists are made."""
-    found = (await records.settings(view)).crl
-    values = {name: getattr(found, member) for name, member in _CRL.items()}
+    """Return the CRL and OCSP configuration."""
+    config = (await records.settings(view)).crl
+    values = {name: getattr(config, attribute) for name, attribute in _CRL.items()}
     return Response(
         data={name: _short(value) if _CRL[name].endswith("_s") else value for name, value in values.items()}
     )
 
 
 def _short(seconds: int) -> str:
-    """A duration as people write it, and Vault keeps it: 72h."""
+    """Format a duration without trailing zero units, such as "72h"."""
     return re.sub(r"(?<=h)0m$", "", re.sub(r"(?<=m)0s$", "", go_duration(seconds)))
 
 
 async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change that."""
     settings = await records.settings(view)
-    changes = {member: ctx.data[name] for name, member in _CRL.items() if ctx.data[name] is not None}
+    changes = {attribute: ctx.data[name] for name, attribute in _CRL.items() if ctx.data[name] is not None}
     changed: CrlSettings = msgspec.structs.replace(settings.crl, **changes, since=int(ctx.now.timestamp()))
     if changed.expiry_s < 60 or changed.ocsp_expiry_s < 60:
         raise InvalidArgument("expiry and ocsp_expiry must be at least one minute", field="expiry")
@@ -92,13 +90,13 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_cluster(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """The mount's address."""
-    found = await records.settings(view)
-    return Response(data={"path": found.path, "aia_path": found.aia_path})
+    """Return the mount's URLs."""
+    settings = await records.settings(view)
+    return Response(data={"path": settings.path, "aia_path": settings.aia_path})
 
 
 async def write_cluster(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change it."""
+    """Update the mount's URLs."""
     settings = await records.settings(view)
     _store(view, settings, **{name: ctx.data[name] for name in CLUSTER if ctx.data[name] is not None})
     return await read_cluster(ctx, view)

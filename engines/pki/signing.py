@@ -1,4 +1,4 @@
-"""Signing: which issuer, until when, what it says of itself, and how the answer is written."""
+"""The common steps of issuance: selecting the issuer, computing the expiry and URLs, and formatting the response."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ VALID: Mapping[str, Field] = {
 async def signed(
     ctx: HandlerContext, view: StorageView, role: Role, plan: Plan, private: bytes | None = None
 ) -> Response:
-    """Sign what a role allowed, keep it, and tell of it. private: the new key, if there is one."""
+    """Sign a certificate that the role has allowed, store it unless no_store is set, and build the response.
+
+    private: the generated private key to return, if any.
+    """
     issuer_id, issuer = await records.issuer_of(
         view, ctx.fields.get("issuer") or role.issuer_ref, "issuing-certificates"
     )
@@ -60,49 +63,54 @@ async def signed(
     )  # fmt: skip
     certificate = await ctx.compute(sign, plan, authority)
     if not role.no_store:
-        kept = Certificate(certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=not_after)
-        records.save(view, f"certs/{forms.dashes(plan.serial)}", kept)
+        record = Certificate(
+            certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=not_after
+        )
+        records.save(view, f"certs/{forms.dashes(plan.serial)}", record)
     lease = None
     if role.generate_lease:
-        left = max(1, not_after - int(ctx.now.timestamp()))
-        lease = NewLease(ttl_s=left, max_ttl_s=left, renewable=False, private={"serial": forms.dashes(plan.serial)})
-    answer = written(ctx.data, certificate, issuer, private)
-    return Response(data=answer, warnings=tuple(warnings), lease=lease)
+        ttl_s = max(1, not_after - int(ctx.now.timestamp()))
+        lease = NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={"serial": forms.dashes(plan.serial)})
+    body = written(ctx.data, certificate, issuer, private)
+    return Response(data=body, warnings=tuple(warnings), lease=lease)
 
 
 def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str]) -> int:
-    """When a certificate ends, as a Unix time. Raises InvalidArgument."""
-    longest = ctx.mount_max_ttl_s or ctx.longest_ttl_s
-    most = min(role.max_ttl or longest, longest)
-    now, fixed = int(ctx.now.timestamp()), ctx.data.get("not_after") or ""
-    if fixed and ctx.data.get("ttl"):
+    """Return a certificate's notAfter as a Unix time. Raise InvalidArgument if the requested expiry is invalid."""
+    mount_max_ttl = ctx.mount_max_ttl_s or ctx.longest_ttl_s
+    max_ttl = min(role.max_ttl or mount_max_ttl, mount_max_ttl)
+    now, not_after = int(ctx.now.timestamp()), ctx.data.get("not_after") or ""
+    if not_after and ctx.data.get("ttl"):
         raise InvalidArgument("ttl and not_after conflict: send only one of them", field="not_after")
     if role.not_after:
-        ends = read_time(role.not_after)
-    elif fixed:
-        ends = read_time(fixed)
-        if role.max_ttl and ends > now + role.max_ttl:
-            ends = now + role.max_ttl
+        expires = read_time(role.not_after)
+    elif not_after:
+        expires = read_time(not_after)
+        if role.max_ttl and expires > now + role.max_ttl:
+            expires = now + role.max_ttl
             warnings.append(
                 f"not_after is later than the role allows: the certificate expires in {role.max_ttl} seconds"
             )
     else:
-        asked = ctx.data.get("ttl") or 0
-        if asked > most:
-            warnings.append(f"ttl is longer than the allowed maximum and was reduced to {most} seconds")
-        ends = now + min(asked or role.ttl or ctx.mount_ttl_s or ctx.longest_ttl_s, most)
-    if ends <= now:
+        ttl = ctx.data.get("ttl") or 0
+        if ttl > max_ttl:
+            warnings.append(f"ttl is longer than the allowed maximum and was reduced to {max_ttl} seconds")
+        expires = now + min(ttl or role.ttl or ctx.mount_ttl_s or ctx.longest_ttl_s, max_ttl)
+    if expires <= now:
         raise InvalidArgument("not_after is in the past", field="not_after")
-    return within(issuer, ends)
+    return within(issuer, expires)
 
 
 def within(issuer: Issuer, ends: int) -> int:
-    """The end of what an issuer signs. Raises InvalidArgument when that would outlive it and may not."""
-    own = int(x509.load_der_x509_certificate(issuer.certificate).not_valid_after_utc.timestamp())
-    if ends <= own or issuer.beyond == "permit":
+    """Apply the issuer's leaf_not_after_behavior to the expiry `ends` and return the result.
+
+    Raise InvalidArgument if the certificate would expire after the issuer and the behavior is "err".
+    """
+    issuer_not_after = int(x509.load_der_x509_certificate(issuer.certificate).not_valid_after_utc.timestamp())
+    if ends <= issuer_not_after or issuer.beyond == "permit":
         return ends
     if issuer.beyond == "truncate":
-        return own
+        return issuer_not_after
     raise InvalidArgument(
         "the certificate would be valid for longer than its issuer: request a shorter ttl, or set"
         " leaf_not_after_behavior=truncate on the issuer",
@@ -111,7 +119,7 @@ def within(issuer: Issuer, ends: int) -> int:
 
 
 def read_time(text: str) -> int:
-    """A time in RFC 3339 as a Unix time. Raises InvalidArgument."""
+    """Parse an RFC 3339 timestamp into a Unix time. Raise InvalidArgument if it is malformed."""
     try:
         moment = datetime.fromisoformat(text.strip())
         return int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp())
@@ -120,25 +128,25 @@ def read_time(text: str) -> int:
 
 
 async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
-    """Where those who check what an issuer signs are to look."""
+    """Return the AIA, CRL and OCSP URLs for an issuer's certificates, with templates expanded."""
     settings = await records.settings(view)
     urls = settings.urls if issuer.urls is None else issuer.urls
     if not urls.templating:
         return urls
-    facts = {
+    variables = {
         "{{issuer_id}}": issuer_id, "{{cluster_path}}": settings.path, "{{cluster_aia_path}}": settings.aia_path,
     }  # fmt: skip
-    if not (settings.path and settings.aia_path) and any("{{cluster" in one for one in _places(urls)):
+    if not (settings.path and settings.aia_path) and any("{{cluster" in url for url in _places(urls)):
         raise InvalidArgument(
             "the URL templates use the mount's URL, which is not configured: write it to config/cluster"
         )
     return Urls(
-        **{name: tuple(_filled(one, facts) for one in getattr(urls, name)) for name in URLS}, templating=True
+        **{name: tuple(_filled(url, variables) for url in getattr(urls, name)) for name in URLS}, templating=True
     )  # fmt: skip
 
 
 def _places(urls: Urls) -> list[str]:
-    return [place for name in URLS for place in getattr(urls, name)]
+    return [url for name in URLS for url in getattr(urls, name)]
 
 
 def _filled(text: str, facts: Mapping[str, str]) -> str:
@@ -148,30 +156,30 @@ def _filled(text: str, facts: Mapping[str, str]) -> str:
 
 
 def written(data: Mapping[str, Any], certificate: bytes, issuer: Issuer, private: bytes | None) -> dict[str, Any]:
-    """A certificate, its issuers and its key as they were asked for."""
+    """Return the response fields for a certificate, its chain and its private key, in the requested format."""
     parsed = x509.load_der_x509_certificate(certificate)
-    chain = [one for one in issuer.chain if not (data.get("remove_roots_from_chain") and is_root(one))]
+    chain = [der for der in issuer.chain if not (data.get("remove_roots_from_chain") and is_root(der))]
     form = data.get("format") or "pem"
-    text = forms.pem if form != "der" else forms.text64
-    parts = [text(certificate), *map(text, chain)]
-    found: dict[str, Any] = {
+    encode = forms.pem if form != "der" else forms.text64
+    parts = [encode(certificate), *map(encode, chain)]
+    body: dict[str, Any] = {
         "certificate": parts[0],
-        "issuing_ca": text(issuer.certificate),
+        "issuing_ca": encode(issuer.certificate),
         "ca_chain": parts[1:],
         "serial_number": forms.colons(parsed.serial_number),
         "expiration": int(parsed.not_valid_after_utc.timestamp()),
         "authority_key_id": authority_key_id(parsed),
     }
     if private is not None:
-        found |= written_key(data, private)
-        parts.insert(0, found["private_key"])
+        body |= written_key(data, private)
+        parts.insert(0, body["private_key"])
     if form == "pem_bundle":
-        found["certificate"] = "\n".join(parts)
-    return found
+        body["certificate"] = "\n".join(parts)
+    return body
 
 
 def written_key(data: Mapping[str, Any], private: bytes) -> dict[str, str]:
-    """A private key as it was asked for."""
+    """Return the response fields for a private key, in the requested format."""
     pem = data.get("format") != "der"
     key = keys.shown(private, pem=pem, pkcs8=data.get("private_key_format") == "pkcs8")
     kind, _ = keys.kind_of(keys.load(private).public_key())
@@ -179,15 +187,15 @@ def written_key(data: Mapping[str, Any], private: bytes) -> dict[str, str]:
 
 
 def is_root(certificate: bytes) -> bool:
-    """Whether a certificate names itself as its issuer."""
+    """Return whether a certificate's issuer name equals its subject."""
     parsed = x509.load_der_x509_certificate(certificate)
     return parsed.issuer == parsed.subject
 
 
 def authority_key_id(certificate: x509.Certificate) -> str:
-    """The id of the key that signed it, as people see it."""
+    """Return a certificate's authority key identifier as colon-separated hex, or "" if it has none."""
     try:
-        found = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
+        extension = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
     except x509.ExtensionNotFound:
         return ""
-    return (found.key_identifier or b"").hex(":")
+    return (extension.key_identifier or b"").hex(":")

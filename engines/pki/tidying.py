@@ -1,5 +1,7 @@
-"""Removing what has ended: certificates, and revocations of those that would have ended anyway. A request begins it;
-the work is done by itself, a page at a time."""
+"""The tidy operation, which removes expired certificates, their revocation entries and unused ACME accounts.
+
+A request or auto-tidy starts the operation. It then runs in the background, one page at a time.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ from holdfast.engines.pki.records import AutoTidy, Certificate, Record
 from holdfast.engines.pki.revoking import Page, Revocations
 
 PAGE = 200
-"""How many certificates one piece of work looks at."""
+"""The number of certificates that one step examines."""
 
 WHAT: Mapping[str, Field] = {
     "tidy_cert_store": Boolean("Remove expired certificates from storage.", default=False),
@@ -42,8 +44,12 @@ _MEMBERS = {
 
 
 class Tidying(Record, frozen=True, kw_only=True):
-    """The latest one: what was asked for, and how far it is. Times are Unix times; finished is 0 while it goes on.
-    left: of STAGES, the present one first. after: the last record that was looked at in it."""
+    """The parameters and progress of the latest tidy operation.
+
+    left: the remaining stages (keys of _STAGES), starting with the current stage.
+    started, finished: Unix times. finished is 0 while the operation is running.
+    after: the last record that the current stage examined.
+    """
 
     left: tuple[str, ...]
     certificates: bool
@@ -60,7 +66,7 @@ class Tidying(Record, frozen=True, kw_only=True):
 
 
 async def begin(ctx: HandlerContext, view: StorageView) -> Response:
-    """Begin, unless it goes on already."""
+    """Start a tidy operation, unless one is running."""
     data, latest = ctx.data, await records.find(view, "tidy", Tidying)
     if latest is not None and not latest.finished:
         return Response(warnings=("a tidy operation is already running: see tidy-status",))
@@ -72,7 +78,7 @@ async def begin(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
-    """Leave the rest."""
+    """Cancel the running tidy operation."""
     latest = await records.find(view, "tidy", Tidying)
     if latest is None or latest.finished:
         return Response(warnings=("no tidy operation is running",))
@@ -81,7 +87,7 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def status(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """How far it is."""
+    """Return the progress of the latest tidy operation."""
     latest = await records.find(view, "tidy", Tidying)
     if latest is None:
         return Response(data={"state": "Inactive"})
@@ -98,32 +104,32 @@ async def status(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: A
 
 
 async def read_automatic(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Whether it is done by itself."""
-    found = (await records.settings(view)).tidy
-    return Response(data={name: getattr(found, member) for name, member in _MEMBERS.items()})
+    """Return the auto-tidy configuration."""
+    config = (await records.settings(view)).tidy
+    return Response(data={name: getattr(config, attribute) for name, attribute in _MEMBERS.items()})
 
 
 async def write_automatic(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change that."""
+    """Update the auto-tidy configuration."""
     settings = await records.settings(view)
-    changes = {member: ctx.data[name] for name, member in _MEMBERS.items() if ctx.data[name] is not None}
+    changes = {attribute: ctx.data[name] for name, attribute in _MEMBERS.items() if ctx.data[name] is not None}
     changed = msgspec.structs.replace(settings, tidy=msgspec.structs.replace(settings.tidy, **changes))
     records.save(view, "settings", changed)
     return await read_automatic(ctx, view)
 
 
 async def piece(context: PeriodicContext, view: StorageView) -> bool:
-    """A page of the work that was begun, or the beginning of what is due."""
+    """Run one step of the tidy operation, starting auto-tidy if it is due. Return whether work remains."""
     latest, automatic = await records.find(view, "tidy", Tidying), (await records.settings(view)).tidy
     if latest is None or latest.finished:
         due = (latest.started if latest else 0) + automatic.interval_s
-        begun = _begun(automatic, context.now)
-        if not (automatic.enabled and begun.left) or context.now.timestamp() < due:
+        new_operation = _begun(automatic, context.now)
+        if not (automatic.enabled and new_operation.left) or context.now.timestamp() < due:
             return False
-        latest = begun
-    before = int(context.now.timestamp()) - latest.safety_s
-    changed = await _STAGES[latest.left[0]](latest, before, view)
-    if not changed.after:  # the stage has ended
+        latest = new_operation
+    cutoff = int(context.now.timestamp()) - latest.safety_s
+    changed = await _STAGES[latest.left[0]](latest, cutoff, view)
+    if not changed.after:  # the stage is complete
         changed = msgspec.structs.replace(changed, left=changed.left[1:])
     if not changed.left:
         changed = msgspec.structs.replace(changed, finished=int(context.now.timestamp()))
@@ -135,8 +141,8 @@ async def _certificates(tidying: Tidying, before: int, view: StorageView) -> Tid
     names = await view.list("certs", after=tidying.after, limit=PAGE)
     removed = 0
     for name in names:
-        found = await records.find(view, f"certs/{name}", Certificate)
-        if found is not None and found.expires < before:
+        record = await records.find(view, f"certs/{name}", Certificate)
+        if record is not None and record.expires < before:
             view.delete(f"certs/{name}")
             removed += 1
     after = names[-1] if len(names) >= PAGE else ""
@@ -148,14 +154,14 @@ async def _revocations(tidying: Tidying, before: int, view: StorageView) -> Tidy
     if not path:
         return msgspec.structs.replace(tidying, after="")
     page = await records.find(view, f"taken/{path}", Page) or Page()
-    left = tuple(line for line in page.taken if line[2] >= before)
-    if len(left) < len(page.taken):
-        records.save(view, f"taken/{path}", Page(taken=left))
-        head = await records.find(view, f"revoked/{path.partition('/')[0]}", Revocations)
-        assert head is not None, "pages have a head"
-        changed = msgspec.structs.replace(head, count=head.count + 1)  # so that lists are made anew
+    remaining = tuple(entry for entry in page.taken if entry[2] >= before)
+    if len(remaining) < len(page.taken):
+        records.save(view, f"taken/{path}", Page(taken=remaining))
+        summary = await records.find(view, f"revoked/{path.partition('/')[0]}", Revocations)
+        assert summary is not None, "pages have a head"
+        changed = msgspec.structs.replace(summary, count=summary.count + 1)  # invalidates cached CRLs
         records.save(view, f"revoked/{path.partition('/')[0]}", changed)
-    unlisted = tidying.unlisted + len(page.taken) - len(left)
+    unlisted = tidying.unlisted + len(page.taken) - len(remaining)
     return msgspec.structs.replace(tidying, unlisted=unlisted, after=path)
 
 
