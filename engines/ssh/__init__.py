@@ -1,4 +1,4 @@
-"""The SSH engine: certificates for users and hosts, signed by an authority that sshd trusts."""
+"""The SSH secrets engine: signed user and host certificates, and one-time passwords."""
 
 from holdfast.engines.ssh.engine import SshEngine
 

@@ -1,7 +1,7 @@
-"""The SSH engine's paths: an authority, roles, and the certificates that they sign. Passwords are in `passwords.py`.
+"""The SSH engine and its paths: the CA, roles and certificate signing. One-time passwords are in `passwords.py`.
 
-ca             the authority (`Authority`)
-roles/<name>   a role (`role.Role`, `passwords.PasswordRole`)
+ca             the CA key pair (`Authority`)
+roles/<name>   a role (`role.Role` or `passwords.PasswordRole`)
 """
 
 from __future__ import annotations
@@ -76,15 +76,15 @@ T = TypeVar("T", Role, PasswordRole)
 
 class _Roles(Folder[Role | PasswordRole]):
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Their names, and what kind each is of."""
-        answer = await super().names(ctx, view)
-        names = (answer.data or {})["keys"]
-        kinds = {name: await find(view, f"roles/{name}", self.kind) async for name in paced(names)}
-        info = {name: {"key_type": _kind(role)} for name, role in kinds.items()}
-        return msgspec.structs.replace(answer, data={**(answer.data or {}), "key_info": info})
+        """List the roles with their key types."""
+        response = await super().names(ctx, view)
+        names = (response.data or {})["keys"]
+        roles = {name: await find(view, f"roles/{name}", self.kind) async for name in paced(names)}
+        info = {name: {"key_type": _kind(role)} for name, role in roles.items()}
+        return msgspec.structs.replace(response, data={**(response.data or {}), "key_info": info})
 
     def shown(self, name: str, record: Role | PasswordRole) -> dict[str, Any]:  # noqa: ARG002
-        """As Vault has it."""
+        """Return the role in Vault's response format."""
         return {"key_type": _kind(record), **_shown(record)}
 
 
@@ -93,7 +93,7 @@ _ROLES = _Roles("roles", _EITHER, name="The name of the role.", capture="role")
 
 
 class Authority(msgspec.Struct, frozen=True, kw_only=True):
-    """What signs. private: PKCS #8. public: a line, as in authorized_keys."""
+    """The CA key pair. `private` is PKCS #8, and `public` is in authorized_keys format."""
 
     format: int = 1
     private: bytes
@@ -104,13 +104,12 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SshEngine:
-    """Stateless: everything is in the view."""
+    """The SSH engine. All its state is in the storage view."""
 
     type = "ssh"
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             PathSpec(
                 "config/ca",
@@ -187,17 +186,17 @@ class SshEngine:
     revokes_in_view = True
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """End a password that was not used."""
+        """Delete the one-time password of a terminated lease, if it is still unused."""
         view.delete(context.private["otp"])
 
-    # --- the authority
+    # --- the CA
 
     async def read_authority(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Its public key."""
+        """Return the CA public key."""
         return Response(data={"public_key": (await _authority(view)).public})
 
     async def public_key(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """The same as text."""
+        """Return the CA public key as plain text."""
         try:
             authority = await _authority(view)
         except InvalidArgument:
@@ -205,7 +204,7 @@ class SshEngine:
         return Response(raw=RawBody(content_type="text/plain", body=f"{authority.public}\n".encode()))
 
     async def make_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make it, or bring its key."""
+        """Generate or import the CA key."""
         data = ctx.data
         if await view.get("ca") is not None:
             raise FailedPrecondition(
@@ -224,14 +223,14 @@ class SshEngine:
         return Response(data=None if data["private_key"] else {"public_key": authority.public})
 
     async def delete_authority(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Delete it, if there is one."""
+        """Delete the CA key, if it exists."""
         view.delete("ca")
         return Response()
 
     # --- roles
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make a role anew."""
+        """Create or replace a role."""
         role = made(ctx.data) if ctx.data["key_type"] == "ca" else passwords.role_of(ctx.data)
         _ROLES.save(ctx, view, role)
         return Response()
@@ -239,26 +238,26 @@ class SshEngine:
     # --- one-time passwords
 
     async def password(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A one-time password for a server."""
+        """Generate a one-time password for a server."""
         return await passwords.password(ctx, view, await _role(ctx, view, PasswordRole))
 
     async def lookup(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """The roles that give passwords for a server."""
-        ip, found = passwords.address(ctx.data["ip"]), []
+        """List the OTP roles that cover an IP address."""
+        ip, role_names = passwords.address(ctx.data["ip"]), []
         async for name in paced(await all_names(view, "roles")):
             role = await find(view, f"roles/{name}", _ROLES.kind)
             if isinstance(role, PasswordRole) and role.serves(ip):
-                found.append(name)
-        return Response(data={"roles": found})
+                role_names.append(name)
+        return Response(data={"roles": role_names})
 
     # --- certificates
 
     async def sign(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A certificate for a key."""
+        """Sign a public key."""
         return Response(data=await _signed(ctx, view, await _role(ctx, view, Role), ctx.data["public_key"]))
 
     async def issue(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A new key with its certificate."""
+        """Generate a key pair and sign its public key."""
         role, key_type = await _role(ctx, view, Role), ctx.data["key_type"] or "rsa"
         private = await ctx.compute(keys.new_key, key_type, ctx.data["key_bits"])
         signed = await _signed(ctx, view, role, keys.public_of(private))
@@ -267,7 +266,7 @@ class SshEngine:
 
 
 async def _signed(ctx: HandlerContext, view: StorageView, role: Role, public_key: str) -> dict[str, Any]:
-    """What a role signs of a public key. Raises InvalidArgument."""
+    """Sign a public key and return the response fields. Raise InvalidArgument if the role forbids the request."""
     data, kind = ctx.data, ctx.data["cert_type"] or USER
     if not (role.allow_host_certificates if kind == HOST else role.allow_user_certificates):
         raise InvalidArgument(f"the role does not allow {kind} certificates", field="cert_type")
@@ -275,11 +274,11 @@ async def _signed(ctx: HandlerContext, view: StorageView, role: Role, public_key
     keys.check_length(public, role.allowed_user_key_lengths)
     if data["key_id"] and not role.allow_user_key_ids:
         raise InvalidArgument("the role does not allow setting key_id", field="key_id")
-    named = principals(role, kind, data["valid_principals"], ctx.caller)
-    longest_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
-    ttl_s = seconds(role, data["ttl"], ctx.mount_ttl_s or longest_s, longest_s)
+    valid_principals = principals(role, kind, data["valid_principals"], ctx.caller)
+    max_ttl_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
+    ttl_s = seconds(role, data["ttl"], ctx.mount_ttl_s or max_ttl_s, max_ttl_s)
     critical = options(role, data["critical_options"])
-    more = extensions(role, data["extensions"], ctx.caller)
+    cert_extensions = extensions(role, data["extensions"], ctx.caller)
     serial = int.from_bytes(ctx.random_bytes(8), "big") >> 1
     now = int(ctx.now.timestamp())
     signed = await ctx.compute(
@@ -289,25 +288,25 @@ async def _signed(ctx: HandlerContext, view: StorageView, role: Role, public_key
         kind == HOST,
         serial,
         data["key_id"] or _key_id(ctx, role, keys.hash_of(public)),
-        named,
+        valid_principals,
         now - role.not_before_duration,
         now + ttl_s,
         tuple(critical.items()),
-        tuple(more.items()),
+        tuple(cert_extensions.items()),
         role.algorithm_signer,
     )
     return {"serial_number": f"{serial:x}", "signed_key": f"{signed}\n"}
 
 
 def _key_id(ctx: HandlerContext, role: Role, public_key_hash: str) -> str:
-    found = role.key_id_format or KEY_ID
+    key_id = role.key_id_format or KEY_ID
     for name, value in (
         ("token_display_name", ctx.caller.display_name or "token"),
         ("role_name", ctx.fields["role"]),
         ("public_key_hash", public_key_hash),
     ):
-        found = found.replace(f"{{{{{name}}}}}", value)
-    return found
+        key_id = key_id.replace(f"{{{{{name}}}}}", value)
+    return key_id
 
 
 def _kind(role: Role | PasswordRole | None) -> str:
@@ -315,15 +314,17 @@ def _kind(role: Role | PasswordRole | None) -> str:
 
 
 def _shown(role: Role | PasswordRole) -> dict[str, Any]:
-    """A role as Vault shows it: lists as text."""
-    shown: dict[str, Any] = {name: getattr(role, name) for name in role.__struct_fields__ if name != "format"}
-    for name, value in shown.items():
+    """Return a role in Vault's response format, with lists as comma-separated strings."""
+    body: dict[str, Any] = {name: getattr(role, name) for name in role.__struct_fields__ if name != "format"}
+    for name, value in body.items():
         if isinstance(value, tuple):
-            shown[name] = ",".join(value)
+            body[name] = ",".join(value)
     if isinstance(role, Role):
-        shown["allowed_user_key_lengths"] = {name: list(many) for name, many in role.allowed_user_key_lengths.items()}
-        shown["algorithm_signer"] = role.algorithm_signer or "default"
-    return shown
+        body["allowed_user_key_lengths"] = {
+            name: list(lengths) for name, lengths in role.allowed_user_key_lengths.items()
+        }
+        body["algorithm_signer"] = role.algorithm_signer or "default"
+    return body
 
 
 async def _authority(view: StorageView) -> Authority:
@@ -334,7 +335,7 @@ async def _authority(view: StorageView) -> Authority:
 
 
 async def _role(ctx: HandlerContext, view: StorageView, kind: type[T]) -> T:
-    """The role of a request. Raises InvalidArgument, also for one of another kind."""
+    """Return the role in the request's path. Raise InvalidArgument if it is missing or has another key type."""
     role = await _ROLES.load(ctx, view)
     if not isinstance(role, kind):
         raise InvalidArgument(

@@ -1,4 +1,4 @@
-"""SSH keys and certificates, as OpenSSH writes them (PROTOCOL.certkeys). Pure, but for the library's own randomness."""
+"""SSH keys and certificates in OpenSSH formats (PROTOCOL.certkeys). No I/O, but the library uses randomness."""
 
 from __future__ import annotations
 
@@ -30,25 +30,25 @@ SshPublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519Pub
 
 @dataclass(frozen=True, kw_only=True)
 class Lengths(Field):
-    """Lengths of keys by type: a number or several, 0 for any. A dict of tuples."""
+    """A parameter that maps key types to one or more lengths (0 allows any). Parsed as a dict of tuples."""
 
     kind: ClassVar[str] = "lengths by type"
 
     def read(self, value: Any, name: str) -> Any:
-        given = (
-            {key: one if isinstance(one, list) else [one] for key, one in value.items()}
+        by_type = (
+            {key: length if isinstance(length, list) else [length] for key, length in value.items()}
             if isinstance(value, dict)
             else {}
         )
         if not isinstance(value, dict) or not all(
-            isinstance(one, int) and not isinstance(one, bool) and 0 <= one <= 16384
-            for many in given.values()
-            for one in many
+            isinstance(length, int) and not isinstance(length, bool) and 0 <= length <= 16384
+            for lengths in by_type.values()
+            for length in lengths
         ):
             raise InvalidArgument(f"{name} must map key types to lengths, such as rsa=4096", field=name)
-        if not given.keys() <= _TYPES.keys():
+        if not by_type.keys() <= _TYPES.keys():
             raise InvalidArgument(f"the key types in {name} must be among {', '.join(KEY_TYPES)}", field=name)
-        return {key: tuple(many) for key, many in given.items()}
+        return {key: tuple(lengths) for key, lengths in by_type.items()}
 
     def schema(self) -> dict[str, Any]:
         lengths = {"type": ["integer", "array"], "items": {"type": "integer"}}
@@ -56,7 +56,7 @@ class Lengths(Field):
 
 
 def new_key(key_type: str, bits: int) -> bytes:
-    """A new private key, as one is kept: PKCS #8 in DER. Raises InvalidArgument."""
+    """Generate a private key as PKCS #8 DER. Raise InvalidArgument if the size is unsupported."""
     family, curve_bits = _TYPES[key_type]
     key: Any
     if family == "ed25519":
@@ -73,23 +73,23 @@ def new_key(key_type: str, bits: int) -> bytes:
 
 
 def read_private(pem: str) -> bytes:
-    """A private key in any PEM without a password, as it is kept. Raises InvalidArgument."""
+    """Convert an unencrypted PEM private key to PKCS #8 DER. Raise InvalidArgument if it is invalid."""
     try:
         return _der(private_keys.read(pem.strip().encode(errors="replace") + b"\n"))
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        # Not chained: the cause may quote the key.
+        # Do not chain the exception: its message may contain key material.
         raise InvalidArgument(
             "private_key must be an RSA, ECDSA or Ed25519 key in PEM without a password", field="private_key"
         ) from None
 
 
 def public_of(private: bytes) -> str:
-    """The public key to a private one, in a line."""
+    """Return the public key of a private key, in authorized_keys format."""
     return line_of(private_keys.load(private).public_key())
 
 
 def pem_of(private: bytes) -> str:
-    """A private key as `ssh-keygen` writes it. The same one looks different each time: OpenSSH has it so."""
+    """Encode a private key in OpenSSH format. The format includes random bytes, so the output varies."""
     key = private_keys.load(private)
     pem: bytes = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH, serialization.NoEncryption()
@@ -98,7 +98,7 @@ def pem_of(private: bytes) -> str:
 
 
 def read_public(text: str) -> SshPublicKey:
-    """A public key as `ssh-keygen` writes it. Raises InvalidArgument."""
+    """Parse an OpenSSH public key. Raise InvalidArgument if it is invalid or unsupported."""
     try:
         loaded = serialization.load_ssh_public_key(" ".join(text.split()).encode())
     except (ValueError, UnsupportedAlgorithm):
@@ -111,13 +111,13 @@ def read_public(text: str) -> SshPublicKey:
 
 
 def line_of(public: Any) -> str:
-    """A public key in a line, as in authorized_keys."""
+    """Encode a public key in authorized_keys format."""
     line: bytes = public.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH)
     return line.decode()
 
 
 def hash_of(public: SshPublicKey) -> str:
-    """What Vault calls `public_key_hash`: SHA-256 of the key's blob, in hexadecimal."""
+    """Return Vault's `public_key_hash`: the hex SHA-256 of the key blob."""
     return serialization.ssh_key_fingerprint(public, hashes.SHA256()).hex()
 
 
@@ -127,9 +127,9 @@ def check_length(public: SshPublicKey, allowed: Mapping[str, tuple[int, ...]]) -
         return
     family, bits = _measured(public)
     for name, lengths in allowed.items():
-        named, curve_bits = _TYPES[name]
+        allowed_family, curve_bits = _TYPES[name]
         fits = bits == curve_bits if curve_bits else bool({0, bits} & {*lengths})
-        if named == family and (fits or family == "ed25519"):
+        if allowed_family == family and (fits or family == "ed25519"):
             return
     raise InvalidArgument("the role does not allow keys of this type and length", field="public_key")
 
@@ -147,7 +147,11 @@ def certificate(
     extensions: tuple[tuple[str, str], ...],
     algorithm: str,
 ) -> str:
-    """A signed certificate in a line. begins, ends: Unix times. algorithm: of an RSA authority."""
+    """Sign a certificate and return it in OpenSSH format.
+
+    begins, ends: the validity period, as Unix times.
+    algorithm: the signature algorithm, if the CA has an RSA key.
+    """
     builder = (
         SSHCertificateBuilder()
         .public_key(read_public(public))
@@ -173,13 +177,13 @@ def certificate(
 
 
 def _by_sha_256(line: bytes, signer: rsa.RSAPrivateKey) -> bytes:
-    """A certificate with another signature, since the library makes those by SHA-512 only (RFC 8332)."""
+    """Re-sign a certificate with rsa-sha2-256 (RFC 8332), because the library signs only with rsa-sha2-512."""
     kind, blob = line.split()
-    whole, size = base64.b64decode(blob), (signer.key_size + 7) // 8
-    said = whole[: -(size + len(_SHA_512) + 12)]  # the signature, its algorithm, and the lengths of these and of both
-    signature = signer.sign(said, padding.PKCS1v15(), hashes.SHA256())
-    both = b"".join(len(part).to_bytes(4) + part for part in (_SHA_256.encode(), signature))
-    return kind + b" " + base64.b64encode(said + len(both).to_bytes(4) + both)
+    raw, size = base64.b64decode(blob), (signer.key_size + 7) // 8
+    signed_data = raw[: -(size + len(_SHA_512) + 12)]  # strip the signature, its algorithm and three lengths
+    signature = signer.sign(signed_data, padding.PKCS1v15(), hashes.SHA256())
+    signature_blob = b"".join(len(part).to_bytes(4) + part for part in (_SHA_256.encode(), signature))
+    return kind + b" " + base64.b64encode(signed_data + len(signature_blob).to_bytes(4) + signature_blob)
 
 
 def _der(key: Any) -> bytes:
@@ -191,7 +195,7 @@ def _der(key: Any) -> bytes:
 
 
 def _measured(public: SshPublicKey) -> tuple[str, int]:
-    """The family of a key, and its length in bits."""
+    """Return a key's family and its length in bits."""
     match public:
         case rsa.RSAPublicKey():
             return "rsa", public.key_size

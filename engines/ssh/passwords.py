@@ -1,6 +1,6 @@
-"""One-time passwords: `vault-ssh-helper` on the server asks whether a password is good, and then it is gone.
+"""One-time SSH passwords (OTPs). `vault-ssh-helper` on the server verifies a password, which consumes it.
 
-otp/<hash>   whom one is for (`Password`), until it is used or its lease ends
+otp/<hash>   the password's user and server (`Password`), stored until it is used or its lease expires
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from holdfast.core.plugin.forms import Networks, contained
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
-"""How `vault-ssh-helper -verify-only` tries its way here."""
+"""The request and response with which `vault-ssh-helper -verify-only` tests its connection."""
 
 MEMBERS: Mapping[str, Field] = {
     "cidr_list": Networks("The networks of the servers for which passwords may be generated."),
@@ -36,7 +36,7 @@ LOOKUP = {"ip": Text("The server's IP address.", required=True)}
 
 
 class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
-    """What is stored of a role that gives one-time passwords."""
+    """A stored OTP role."""
 
     format: int = 1
     allowed_users: tuple[str, ...]
@@ -46,7 +46,7 @@ class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
     port: int
 
     def serves(self, ip: str) -> bool:
-        """Whether it gives passwords for a server."""
+        """Return whether the role allows passwords for the server at `ip`."""
         host = f"[{ip}]:0"
         return (
             bool(self.cidr_list)
@@ -56,7 +56,7 @@ class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
 
 
 class Password(msgspec.Struct, frozen=True, kw_only=True):
-    """Whom a password is for."""
+    """The server, user and role of an unused one-time password."""
 
     format: int = 1
     ip: str
@@ -65,28 +65,28 @@ class Password(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def role_of(data: Mapping[str, Any]) -> PasswordRole:
-    """The role that a request describes. Raises InvalidArgument."""
+    """Build an OTP role from request parameters. Raise InvalidArgument if default_user is missing."""
     if not data["default_user"]:
         raise InvalidArgument("default_user is missing: an OTP role requires it", field="default_user")
     return PasswordRole(**{name: data[name] for name in ("allowed_users", "default_user", *MEMBERS)})
 
 
 async def password(ctx: HandlerContext, view: StorageView, role: PasswordRole) -> Response:
-    """A new password, with a lease that ends it."""
+    """Generate a one-time password that expires with its lease."""
     ip, username = address(ctx.data["ip"]), ctx.data["username"] or role.default_user
     if not role.serves(ip):
         raise InvalidArgument("the role does not allow this IP address", field="ip")
     if username != role.default_user and "*" not in role.allowed_users and username not in role.allowed_users:
         raise InvalidArgument("the role does not allow this username", field="username")
     key = str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
-    made = Password(ip=ip, username=username, role_name=ctx.fields["role"])
-    view.put(_path(key), msgspec.msgpack.encode(made))
+    record = Password(ip=ip, username=username, role_name=ctx.fields["role"])
+    view.put(_path(key), msgspec.msgpack.encode(record))
     data = {"ip": ip, "key": key, "key_type": "otp", "port": role.port, "username": username}
     return Response(data=data, lease=NewLease(renewable=False, private={"otp": _path(key)}))
 
 
 async def verify(ctx: HandlerContext, view: StorageView) -> Response:
-    """Whom a password is for, once."""
+    """Consume a one-time password, and return its server, role and user."""
     if ctx.data["otp"] == ECHO:
         return Response(data={"message": ECHOED})
     path = _path(ctx.data["otp"])
@@ -94,15 +94,15 @@ async def verify(ctx: HandlerContext, view: StorageView) -> Response:
     if record is None:
         raise InvalidArgument("the one-time password is unknown, already used or expired", field="otp")
     try:
-        found = msgspec.msgpack.decode(record, type=Password)
+        otp = msgspec.msgpack.decode(record, type=Password)
     except MALFORMED:
         raise Corruption("a one-time password's record is corrupt: restore this node from its peers") from None
     view.delete(path)
-    return Response(data={"ip": found.ip, "role_name": found.role_name, "username": found.username})
+    return Response(data={"ip": otp.ip, "role_name": otp.role_name, "username": otp.username})
 
 
 def address(text: str) -> str:
-    """An IP address in its usual form. Raises InvalidArgument."""
+    """Normalize an IP address. Raise InvalidArgument if it is invalid."""
     try:
         return str(ipaddress.ip_address(text.strip()))
     except ValueError:

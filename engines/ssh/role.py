@@ -1,4 +1,4 @@
-"""A role: what may be signed, and for whom. With the names and meanings of Vault's. Pure."""
+"""SSH CA roles: the allowed principals, options, extensions and TTL. The parameters are Vault's. No I/O."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ USER, HOST = "user", "host"
 ANY = "*"
 
 KEY_ID = "vault-{{token_display_name}}-{{public_key_hash}}"
-"""Vault's, so that whoever reads the logs of sshd finds what they look for."""
+"""Vault's default key id format, so that existing searches of sshd logs keep working."""
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
-    """What is stored of a role that signs. Durations are in seconds, 0 for what the mount says."""
+    """A stored CA role. Durations are in seconds, and a TTL of 0 selects the mount's setting."""
 
     format: int = 1
     allow_user_certificates: bool
@@ -84,7 +84,7 @@ MEMBERS: Mapping[str, Field] = {
 
 
 def made(data: Mapping[str, Any]) -> Role:
-    """The role that a request describes. Raises InvalidArgument."""
+    """Build a CA role from request parameters. Raise InvalidArgument if they are invalid."""
     if not (data["allow_user_certificates"] or data["allow_host_certificates"]):
         raise InvalidArgument(
             "set allow_user_certificates or allow_host_certificates: the role would sign nothing",
@@ -93,41 +93,41 @@ def made(data: Mapping[str, Any]) -> Role:
     if 0 < data["max_ttl"] < data["ttl"]:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     role = Role(**{name: data[name] for name in MEMBERS})
-    for name, uses, texts in (
+    for name, templated, values in (
         ("allowed_users", role.allowed_users_template, role.allowed_users),
         ("default_user", role.default_user_template, (role.default_user,)),
         ("allowed_domains", role.allowed_domains_template, role.allowed_domains),
         ("default_extensions", role.default_extensions_template, tuple(role.default_extensions.values())),
     ):
-        if uses:
-            _check_templates(name, texts)
+        if templated:
+            _check_templates(name, values)
     return role
 
 
 def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> tuple[str, ...]:
-    """Whom a certificate is for; nobody, where the role allows that. Raises InvalidArgument."""
+    """Return a certificate's principals, possibly none. Raise InvalidArgument if the role does not allow them."""
     if kind == HOST:
-        allowed, uses, wanted = role.allowed_domains, role.allowed_domains_template, tuple(asked)
+        allowed, templated, requested = role.allowed_domains, role.allowed_domains_template, tuple(asked)
     else:
-        allowed, uses = role.allowed_users, role.allowed_users_template
+        allowed, templated = role.allowed_users, role.allowed_users_template
         default = _filled([role.default_user], caller, uses=role.default_user_template)
-        wanted = tuple(asked) or tuple(filter(None, default))
-    if not wanted:
+        requested = tuple(asked) or tuple(filter(None, default))
+    if not requested:
         if role.allow_empty_principals:
             return ()
         raise InvalidArgument(
             "valid_principals is missing: list the users or hosts that the certificate is for", field="valid_principals"
         )
     if ANY not in allowed:
-        known = _filled(allowed, caller, uses=uses)
-        fits = partial(_is_host_of, role) if kind == HOST else str.__eq__
-        if not all(any(fits(name, one) for one in known) for name in wanted):
+        expanded = _filled(allowed, caller, uses=templated)
+        matches = partial(_is_host_of, role) if kind == HOST else str.__eq__
+        if not all(any(matches(name, pattern) for pattern in expanded) for name in requested):
             raise InvalidArgument("the role does not allow all of these valid_principals", field="valid_principals")
-    return tuple(dict.fromkeys(wanted))
+    return tuple(dict.fromkeys(requested))
 
 
 def options(role: Role, asked: Mapping[str, str] | None) -> Mapping[str, str]:
-    """The critical options of a certificate. Raises InvalidArgument."""
+    """Return the requested critical options or the role's defaults. Raise InvalidArgument if any is not allowed."""
     if not asked:
         return role.default_critical_options
     if role.allowed_critical_options and not asked.keys() <= set(role.allowed_critical_options):
@@ -136,23 +136,26 @@ def options(role: Role, asked: Mapping[str, str] | None) -> Mapping[str, str]:
 
 
 def extensions(role: Role, asked: Mapping[str, str] | None, caller: Caller) -> Mapping[str, str]:
-    """The extensions of a certificate. Raises InvalidArgument."""
+    """Return the requested extensions or the role's defaults. Raise InvalidArgument if any is not allowed."""
     if asked:
         if ANY not in role.allowed_extensions and not asked.keys() <= set(role.allowed_extensions):
             raise InvalidArgument("the role does not allow all of these extensions", field="extensions")
         return asked
     if not role.default_extensions_template:
         return role.default_extensions
-    found = {name: filled(text, caller) for name, text in role.default_extensions.items()}
-    return {name: text for name, text in found.items() if text is not None}
+    expanded = {name: filled(text, caller) for name, text in role.default_extensions.items()}
+    return {name: text for name, text in expanded.items() if text is not None}
 
 
 def seconds(role: Role, asked: int | None, default_s: int, longest_s: int) -> int:
-    """How long a certificate is valid. default_s, longest_s: where the role does not say. Raises InvalidArgument."""
-    most = role.max_ttl or longest_s
-    if asked and asked > most:
-        raise InvalidArgument(f"ttl is longer than the {most} seconds that the role allows", field="ttl")
-    return min(asked or role.ttl or default_s, most)
+    """Return a certificate's TTL. Raise InvalidArgument if the requested TTL exceeds the maximum.
+
+    default_s, longest_s: the default and maximum TTL if the role sets none.
+    """
+    max_ttl = role.max_ttl or longest_s
+    if asked and asked > max_ttl:
+        raise InvalidArgument(f"ttl is longer than the {max_ttl} seconds that the role allows", field="ttl")
+    return min(asked or role.ttl or default_s, max_ttl)
 
 
 def _is_host_of(role: Role, name: str, domain: str) -> bool:
@@ -160,8 +163,8 @@ def _is_host_of(role: Role, name: str, domain: str) -> bool:
 
 
 def _filled(texts: Sequence[str], caller: Caller, *, uses: bool) -> list[str]:
-    """The texts for who asks; those that cannot be filled are left out."""
-    return [text for text in (filled(one, caller) if uses else one for one in texts) if text is not None]
+    """Expand identity templates for the caller if `uses` is set, omitting those that cannot be expanded."""
+    return [text for text in (filled(template, caller) if uses else template for template in texts) if text is not None]
 
 
 def _check_templates(name: str, texts: Sequence[str]) -> None:

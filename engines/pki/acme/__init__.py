@@ -1,1 +1,1 @@
-"""ACME (RFC 8555): certificates for whoever shows that a host is theirs, without a token."""
+"""The ACME server (RFC 8555), which issues certificates to clients that prove control of a host, without a token."""

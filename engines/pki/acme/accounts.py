@@ -1,4 +1,4 @@
-"""Accounts: made, shown, changed and closed, and the external accounts that may have to stand behind them."""
+"""ACME account endpoints, and external account binding (EAB) keys."""
 
 from __future__ import annotations
 
@@ -20,26 +20,26 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 _PAGE = 100
 _CONTACTS_MAX, _CONTACT_BYTES_MAX = 10, 256
 _SECRET_START = jws.decoded("holdfast-eab", "")
-"""So that no key begins with a dash, which commands would take for an option."""
+"""A fixed prefix, so that no EAB key starts with a dash and is mistaken for a command-line option."""
 
 
 async def make(asked: Asked) -> Answer:
-    """Make the account of a key, or find it."""
-    wanted, directory = asked.message.members(), asked.directory
+    """Create an account, or return the existing account of the signing key."""
+    payload, directory = asked.message.members(), asked.directory
     path = f"acme/keys/{jws.thumbprint(asked.key)}/{store.mark_of(directory.name)}"
-    known = await asked.view.get(path)
-    if known is not None:
-        found = await account_of(asked.view, known.decode())
-        assert found is not None, "the index names what is there"
-        if found.status != store.VALID:
+    existing_id = await asked.view.get(path)
+    if existing_id is not None:
+        existing = await account_of(asked.view, existing_id.decode())
+        assert existing is not None, "the index names what is there"
+        if existing.status != store.VALID:
             raise Problem("unauthorized", "the account of this key was deactivated")
-        return _shown(asked, known.decode(), found)
-    if wanted.get("onlyReturnExisting"):
+        return _shown(asked, existing_id.decode(), existing)
+    if payload.get("onlyReturnExisting"):
         raise Problem("accountDoesNotExist", "no account with this key exists in this directory")
-    binding = await _bound(asked, wanted.get("externalAccountBinding"))
+    binding = await _bound(asked, payload.get("externalAccountBinding"))
     account = Account(
-        key=asked.key, directory=directory.name, contact=_contacts(wanted.get("contact")), binding=binding,
-        agreed=bool(wanted.get("termsOfServiceAgreed")), used=asked.now,
+        key=asked.key, directory=directory.name, contact=_contacts(payload.get("contact")), binding=binding,
+        agreed=bool(payload.get("termsOfServiceAgreed")), used=asked.now,
     )  # fmt: skip
     account_id = asked.ctx.random_bytes(16).hex()
     if binding:
@@ -50,15 +50,17 @@ async def make(asked: Asked) -> Answer:
 
 
 def used(asked: Asked) -> None:
-    """Note that an account is used, once a day."""
+    """Update the account's last-used time, at most once a day."""
     if asked.known.used <= asked.now - store.DAY_S:
         account = msgspec.structs.replace(asked.known, used=asked.now)
         records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
 
 
 async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[str, int]:
-    """Remove accounts, of a page, whose certificates have all ended for so long. Returns where to go on, and how many
-    there were."""
+    """Examine one page of accounts, and delete those that have been unused for max_ttl plus `safety_s`.
+
+    Return the cursor for the next page ("" after the last page) and the number of deleted accounts.
+    """
     names, removed = await view.list("acme/accounts", after=after, limit=_PAGE), 0
     before = now - safety_s - (await store.config(view)).max_ttl
     for name in names:
@@ -73,37 +75,37 @@ async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[
 
 
 async def change(asked: Asked) -> Answer:
-    """Show an account, or change whom it names, or close it."""
+    """Read an account, update its contacts or deactivate it."""
     if asked.ctx.fields["account"] != asked.account_id:
         raise Problem("unauthorized", "the account belongs to another client")
     account = asked.known
     if asked.message.payload:
-        wanted = asked.message.members()
-        if wanted.get("status") == store.DEACTIVATED:
+        payload = asked.message.members()
+        if payload.get("status") == store.DEACTIVATED:
             account = msgspec.structs.replace(account, status=store.DEACTIVATED)
-        if "contact" in wanted:
-            account = msgspec.structs.replace(account, contact=_contacts(wanted["contact"]))
+        if "contact" in payload:
+            account = msgspec.structs.replace(account, contact=_contacts(payload["contact"]))
         records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
     return _shown(asked, asked.account_id, account)
 
 
 async def change_key(asked: Asked) -> Answer:
-    """Give an account another key, which has signed that, too (RFC 8555, 7.3.5)."""
+    """Roll over an account's key. The new key must sign the inner JWS (RFC 8555, 7.3.5)."""
     inner = jws.read(asked.message.members())
     key = jws.public_key(inner.header.get("jwk"))
     jws.check(inner, key)
-    said = inner.members()
-    if inner.header.get("url") != asked.message.header["url"] or said.get("account") != asked.message.header["kid"]:
+    payload = inner.members()
+    if inner.header.get("url") != asked.message.header["url"] or payload.get("account") != asked.message.header["kid"]:
         raise malformed("the inner JWS has a different url or account than the request")
-    if jws.public_key(said.get("oldKey")) != asked.key:
+    if jws.public_key(payload.get("oldKey")) != asked.key:
         raise malformed("oldKey is not the account's key")
-    mark, account = store.mark_of(asked.directory.name), msgspec.structs.replace(asked.known, key=key)
-    path = f"acme/keys/{jws.thumbprint(key)}/{mark}"
+    directory_hash, account = store.mark_of(asked.directory.name), msgspec.structs.replace(asked.known, key=key)
+    path = f"acme/keys/{jws.thumbprint(key)}/{directory_hash}"
     if (other := await asked.view.get(path)) is not None:
         body = {**malformed("another account has this key").shown, "status": 409}
-        whose = ("Location", asked.url("account", other.decode()))
-        return Answer(body, 409, (whose,), "application/problem+json")
-    asked.view.delete(f"acme/keys/{jws.thumbprint(asked.key)}/{mark}")
+        location = ("Location", asked.url("account", other.decode()))
+        return Answer(body, 409, (location,), "application/problem+json")
+    asked.view.delete(f"acme/keys/{jws.thumbprint(asked.key)}/{directory_hash}")
     asked.view.put(path, asked.account_id.encode())
     records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
     return _shown(asked, asked.account_id, account)
@@ -122,21 +124,24 @@ def _contacts(given: Any) -> tuple[str, ...]:
         return ()
     if not isinstance(given, Sequence) or isinstance(given, str) or len(given) > _CONTACTS_MAX:
         raise malformed(f"contact must be a list of up to {_CONTACTS_MAX} URLs")
-    for one in given:
-        if not isinstance(one, str) or len(one.encode(errors="surrogatepass")) > _CONTACT_BYTES_MAX:
+    for contact in given:
+        if not isinstance(contact, str) or len(contact.encode(errors="surrogatepass")) > _CONTACT_BYTES_MAX:
             raise Problem("invalidContact", f"each contact must be a URL of up to {_CONTACT_BYTES_MAX} bytes")
-        if not one.startswith("mailto:"):
+        if not contact.startswith("mailto:"):
             raise Problem("unsupportedContact", "each contact must be an email address, such as mailto:ada@example.com")
-        if "," in one or "?" in one or "@" not in one or not one.isprintable():
+        if "," in contact or "?" in contact or "@" not in contact or not contact.isprintable():
             raise Problem("invalidContact", "each contact must contain exactly one email address and no header fields")
     return tuple(given)
 
 
-# --- external accounts
+# --- external account binding
 
 
 async def _bound(asked: Asked, given: Any) -> str:
-    """The id of the external account that a new one is bound to. Raises Problem."""
+    """Verify a new account's EAB and return the EAB key's id, or "" if there is no binding.
+
+    Raise Problem if the binding is invalid, or missing although it is required.
+    """
     if given is None:
         if asked.directory.config.eab_policy == "not-required":
             return ""
@@ -162,7 +167,7 @@ def _names_binding(name: str) -> bool:
 
 
 async def new_binding(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a key that binds one account. This needs a token."""
+    """Create a single-use EAB key. Requires a token."""
     try:
         directory = await directory_of(ctx, view)
     except Problem as problem:
@@ -174,23 +179,23 @@ async def new_binding(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def bindings(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Those that no account has used."""
-    found = {}
+    """List the unused EAB keys."""
+    key_info = {}
     async for name in scan(view, "acme/eab"):
         binding = await records.find(view, f"acme/eab/{name}", Binding)
         if binding is not None:
-            found[name] = _described(binding)
-    if not found:
+            key_info[name] = _described(binding)
+    if not key_info:
         raise NotFound("no unused EAB keys exist")
-    return Response(data={"keys": sorted(found), "key_info": found})
+    return Response(data={"keys": sorted(key_info), "key_info": key_info})
 
 
 async def remove_binding(ctx: HandlerContext, view: StorageView) -> Response:
-    """Delete one that was not used."""
+    """Delete an unused EAB key."""
     path = f"acme/eab/{ctx.fields['binding']}"
-    there = await view.get(path) is not None
+    existed = await view.get(path) is not None
     view.delete(path)
-    return Response(warnings=() if there else ("no EAB key with this id exists: an account may have used it",))
+    return Response(warnings=() if existed else ("no EAB key with this id exists: an account may have used it",))
 
 
 def _described(binding: Binding) -> dict[str, str]:
@@ -198,5 +203,5 @@ def _described(binding: Binding) -> dict[str, str]:
 
 
 def key_authorization(token: str, key: str) -> str:
-    """What shows that who answers a challenge has the account's key (RFC 8555, 8.1)."""
+    """Return the key authorization, which ties a challenge token to the account key (RFC 8555, 8.1)."""
     return f"{token}.{jws.thumbprint(key)}"

@@ -1,7 +1,7 @@
-"""Authorizations and their challenges: that somebody has a host is shown by what the host, or its DNS, answers.
+"""ACME authorizations and challenges, by which a client proves control of a host over HTTP or DNS.
 
-The write that takes a challenge up notes that it is to be looked at; then the leader looks, and one more write says
-what came of it. Where a node is killed in between, the note is found by the engine's periodic work.
+One write marks a challenge as processing. The leader then validates it, and a second write records the result. If the
+node crashes in between, the engine's periodic task finds the marker and repeats the validation.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from holdfast.engines.pki.acme.store import Authorization, Order
 from holdfast.engines.pki.acme.validation import Challenge, check
 
 LOST_S = 2 * ACT_S
-"""After how many seconds a challenge that is still looked at was forgotten by a node."""
+"""The number of seconds after which a challenge that is still processing is considered abandoned."""
 
 _PAUSE_S = 2.0
-"""Between two looks, for what a client has only just put there."""
+"""The delay between validation attempts, in case the client's response has not propagated yet."""
 
 _SPARE_S = 2.0
 _KEPT_DAYS = 3
@@ -35,7 +35,7 @@ _PAGE = 100
 
 
 async def read(asked: Asked) -> Answer:
-    """An authorization, or that it is given up."""
+    """Read or deactivate an authorization."""
     name, authorization = await _own(asked)
     if asked.message.payload:
         if asked.message.members().get("status") != store.DEACTIVATED:
@@ -57,17 +57,17 @@ async def read(asked: Asked) -> Answer:
 
 
 async def respond(asked: Asked) -> Answer:
-    """Look whether a challenge is answered, or show it."""
+    """Start validating a challenge, or only return its status for a POST-as-GET request."""
     name, authorization = await _own(asked)
     kind = asked.ctx.fields["challenge"]
     if kind not in authorization.tokens:
         raise malformed("the authorization has no challenge of this type")
-    again = authorization.status == store.PROCESSING and authorization.since < asked.now - LOST_S
+    abandoned = authorization.status == store.PROCESSING and authorization.since < asked.now - LOST_S
     act = None
-    if asked.message.payload and (authorization.status == store.PENDING or again):
+    if asked.message.payload and (authorization.status == store.PENDING or abandoned):
         if authorization.expires <= asked.now:
             raise malformed("the authorization has expired: create a new order")
-        # Whom a node asks is for the role to say, which may have changed since the order.
+        # The role limits the hosts that a node contacts, and it may have changed since the order was created.
         value = f"*.{authorization.value}" if authorization.wildcard else authorization.value
         orders.check_names(asked.directory.role, ((authorization.kind, value),))
         authorization = msgspec.structs.replace(authorization, status=store.PROCESSING, challenge=kind, since=asked.now)
@@ -79,19 +79,19 @@ async def respond(asked: Asked) -> Answer:
 
 
 def _looking(name: str, challenge: Challenge) -> Act:
-    found: list[Problem | None] = []
+    results: list[Problem | None] = []
 
     async def look(context: ActContext) -> None:
-        found.append(await _looked(challenge, context.until.remaining_s() - _SPARE_S))
+        results.append(await _looked(challenge, context.until.remaining_s() - _SPARE_S))
 
     async def record(view: StorageView) -> None:
-        await _noted(view, name, found[0])
+        await _noted(view, name, results[0])
 
     return Act(do=look, record=record)
 
 
 async def _looked(challenge: Challenge, within_s: float) -> Problem | None:
-    """Look until it is answered, or the time is over. Returns why it is not."""
+    """Retry validation until it succeeds or times out. Return None on success, or else the last problem."""
     problem: Problem | None = Problem("connection", "the validation of the host timed out")
     try:
         async with asyncio.timeout(within_s):
@@ -112,8 +112,8 @@ async def _noted(view: StorageView, name: str, problem: Problem | None) -> None:
     authorization = await records.find(view, path, Authorization)
     if authorization is None or authorization.status != store.PROCESSING:
         return
-    status, shown = (store.VALID, None) if problem is None else (store.INVALID, problem.shown)
-    records.save(view, path, msgspec.structs.replace(authorization, status=status, problem=shown))
+    status, document = (store.VALID, None) if problem is None else (store.INVALID, problem.shown)
+    records.save(view, path, msgspec.structs.replace(authorization, status=status, problem=document))
 
 
 def _challenge(authorization: Authorization, key: str, config: store.Config) -> Challenge:
@@ -150,7 +150,7 @@ def _time(unix_s: int) -> str:
 
 
 async def piece(context: PeriodicContext, view: StorageView) -> bool:
-    """Look at a challenge that a node forgot, or remove some of what has ended. Returns whether there is more."""
+    """Validate one abandoned challenge, or delete a page of expired records. Return whether work may remain."""
     now_s = context.now.timestamp()
     for name in await view.list("acme/checks", limit=_PAGE):
         authorization = await records.find(view, store.place("authz", name), Authorization)
@@ -167,7 +167,7 @@ async def piece(context: PeriodicContext, view: StorageView) -> bool:
 
 
 async def _removed(view: StorageView, now_s: float) -> bool:
-    """Remove a page of used nonces, orders or authorizations that nobody can ask for any more."""
+    """Delete a page of expired nonces, orders or authorizations. Return whether any were found."""
     for slot in await view.list("acme/used"):
         if nonces.ended(slot.removesuffix("/"), now_s):
             for nonce in await view.list(f"acme/used/{slot.removesuffix('/')}", limit=_PAGE):

@@ -1,4 +1,4 @@
-"""A mount's directories, and what every request to one goes through: its signature, its nonce, its account."""
+"""ACME directories, and the signature, nonce and account checks that every signed request passes through."""
 
 from __future__ import annotations
 
@@ -21,7 +21,12 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 @dataclass(frozen=True)
 class Directory:
-    """name: its path in the mount, such as roles/web/acme. url: the same from outside. role: what may be signed."""
+    """An ACME directory.
+
+    name: the path within the mount, such as roles/web/acme.
+    url: the external URL of that path.
+    role: the effective role, which limits what is signed.
+    """
 
     name: str
     url: str
@@ -31,7 +36,11 @@ class Directory:
 
 @dataclass(frozen=True)
 class Asked:
-    """A request whose signature holds. key: that has signed it. account, account_id: whose it is, if it says so."""
+    """An ACME request whose signature has been verified.
+
+    key: the signing key as a canonical JWK.
+    account, account_id: the signer's account, if the JWS header has a kid.
+    """
 
     ctx: HandlerContext
     view: StorageView
@@ -42,24 +51,24 @@ class Asked:
     account_id: str = ""
 
     def url(self, *parts: str) -> str:
-        """Of something in the directory."""
+        """Return the URL of a resource in the request's directory."""
         return "/".join((self.directory.url, *parts))
 
     @property
     def now(self) -> int:
-        """Unix time."""
+        """The time of the request as a Unix time."""
         return int(self.ctx.now.timestamp())
 
     @property
     def known(self) -> Account:
-        """The account, where there has to be one."""
+        """The signer's account, for endpoints that require a kid."""
         assert self.account is not None, "the operation takes accounts only"
         return self.account
 
 
 @dataclass(frozen=True)
 class Answer:
-    """body: JSON, or bytes as they are."""
+    """An ACME response. A `body` of bytes is sent unchanged, and any other body is encoded as JSON."""
 
     body: Any = None
     status: int = 200
@@ -72,23 +81,27 @@ Serve = Callable[[Asked], Awaitable[Answer]]
 
 
 async def directory_of(ctx: HandlerContext, view: StorageView) -> Directory:
-    """The directory that a path is in. Raises NotFound, FailedPrecondition, and Problem for one that is closed."""
+    """Return the directory that the request's path belongs to.
+
+    Raise NotFound if ACME is disabled or the role does not exist, FailedPrecondition if the mount's URL is not
+    configured, and Problem if the configuration forbids the directory.
+    """
     config = await store.config(view)
     if not config.enabled:
         raise NotFound("ACME is disabled for this mount: write enabled=true to config/acme")
-    outside = (await records.settings(view)).path.rstrip("/")
-    if not outside:
+    mount_url = (await records.settings(view)).path.rstrip("/")
+    if not mount_url:
         raise FailedPrecondition("the mount's URL is not configured: write path=https://... to config/cluster")
     parts = [f"{folder}/{ctx.fields[name]}" for folder, name in _FOLDERS if ctx.fields.get(name)]
     name = "/".join((*parts, "acme"))
-    return Directory(name, f"{outside}/{name}", config, await _role(ctx, view, config))
+    return Directory(name, f"{mount_url}/{name}", config, await _role(ctx, view, config))
 
 
 _FOLDERS = (("issuer", "issuer"), ("roles", "role"))
 
 
 async def _role(ctx: HandlerContext, view: StorageView, config: Config) -> Role:
-    """What a directory's certificates may be, with the bounds that hold for all of ACME."""
+    """Return the directory's role, restricted by the ACME configuration."""
     name, policy = ctx.fields.get("role", ""), config.default_directory_policy
     if not name and policy == "forbid":
         raise Problem(
@@ -106,26 +119,28 @@ async def _role(ctx: HandlerContext, view: StorageView, config: Config) -> Role:
             role, server_flag=True, client_flag=False, code_signing_flag=False, email_protection_flag=False,
             ext_key_usage=(), ext_key_usage_oids=(),
         )  # fmt: skip
-    longest = min(role.max_ttl or config.max_ttl, config.max_ttl)
-    return msgspec.structs.replace(role, max_ttl=longest, generate_lease=False, require_cn=False)
+    max_ttl = min(role.max_ttl or config.max_ttl, config.max_ttl)
+    return msgspec.structs.replace(role, max_ttl=max_ttl, generate_lease=False, require_cn=False)
 
 
 async def _check_issuer(ctx: HandlerContext, view: StorageView, config: Config, role: Role) -> None:
     if config.allowed_issuers == store.ANY:
         return
-    there = await records.index(view)
-    asked, *allowed = (
-        records.resolve(there.issuers, one, there.issuer)
-        for one in (ctx.fields.get("issuer") or role.issuer_ref, *config.allowed_issuers)
+    index = await records.index(view)
+    requested, *allowed = (
+        records.resolve(index.issuers, reference, index.issuer)
+        for reference in (ctx.fields.get("issuer") or role.issuer_ref, *config.allowed_issuers)
     )
-    if not asked or asked not in allowed:
+    if not requested or requested not in allowed:
         raise Problem("unauthorized", "this issuer is not allowed for ACME: see allowed_issuers in config/acme")
 
 
 def signed(serve: Serve, *, jwk: bool = False, kid: bool = True) -> Callable[..., Awaitable[Response]]:
-    """The handler of a signed request. jwk, kid: whether it may be signed by a key that it names, or for an account.
+    """Wrap `serve` in a handler that verifies the JWS and consumes its nonce.
 
-    What `serve` refuses, it refuses before it puts anything into the view: the nonce is used all the same."""
+    `jwk` allows signing with an embedded key, and `kid` allows signing with an account's key. `serve` must raise
+    Problem before it writes anything, because the transaction commits anyway to consume the nonce.
+    """
 
     async def handler(ctx: HandlerContext, view: StorageView) -> Response:
         directory = None
@@ -142,7 +157,7 @@ def signed(serve: Serve, *, jwk: bool = False, kid: bool = True) -> Callable[...
 
 
 async def answered(ctx: HandlerContext, view: StorageView, directory: Directory | None, answer: Answer) -> Response:
-    """An answer with what all of them have: the next nonce, and where the directory is."""
+    """Build the HTTP response, adding a new Replay-Nonce and a link to the directory."""
     headers = [*answer.headers, ("Replay-Nonce", await nonces.new(ctx, view))]
     if directory is not None:
         headers.append(("Link", f'<{directory.url}/directory>;rel="index"'))
@@ -179,25 +194,25 @@ async def _opened(ctx: HandlerContext, view: StorageView, directory: Directory, 
 
 
 async def account_of(view: StorageView, account_id: str) -> Account | None:
-    """An account by its id, which is whatever somebody sent."""
+    """Return an account, or None if it does not exist. `account_id` is untrusted input."""
     if not (account_id.isascii() and account_id.isalnum()):
         return None
     return await records.find(view, f"acme/accounts/{account_id}", Account)
 
 
 async def show(ctx: HandlerContext, view: StorageView) -> Response:
-    """The directory: where everything is. Needs no signature."""
+    """Return the directory object, which lists the endpoint URLs. Requires no signature."""
     try:
         directory = await directory_of(ctx, view)
     except Problem as problem:
         raise InvalidArgument(problem.detail) from None
-    places = {"newNonce": "new-nonce", "newAccount": "new-account", "newOrder": "new-order",
+    endpoints = {"newNonce": "new-nonce", "newAccount": "new-account", "newOrder": "new-order",
               "revokeCert": "revoke-cert", "keyChange": "key-change"}  # fmt: skip
-    body: dict[str, Any] = {name: f"{directory.url}/{place}" for name, place in places.items()}
+    body: dict[str, Any] = {name: f"{directory.url}/{path}" for name, path in endpoints.items()}
     body["meta"] = {"externalAccountRequired": directory.config.eab_policy != "not-required"}
     return Response(raw=RawBody(content_type="application/json", body=json.dumps(body).encode()))
 
 
 async def new_nonce(ctx: HandlerContext, view: StorageView) -> Response:
-    """A nonce for the first request."""
+    """Return an empty response with a new nonce."""
     return await answered(ctx, view, None, Answer(b""))

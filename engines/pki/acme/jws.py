@@ -1,4 +1,4 @@
-"""Signed requests (RFC 7515 as RFC 8555 wants it) and the keys that sign them. Pure."""
+"""Parsing and verification of JWS requests (RFC 7515, as profiled by RFC 8555) and their keys. No I/O."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from jwt.exceptions import InvalidKeyError
 from holdfast.engines.pki.acme.problems import Problem, malformed
 
 _MEMBERS = {"RSA": ("e", "kty", "n"), "EC": ("crv", "kty", "x", "y"), "OKP": ("crv", "kty", "x")}
-"""What a public key is made of, in the order in which its thumbprint has it (RFC 7638)."""
+"""The required JWK members of each key type, in thumbprint order (RFC 7638)."""
 
 _ALGORITHMS = {"RSA": "RS256", "P-256": "ES256", "P-384": "ES384", "P-521": "ES512", "Ed25519": "EdDSA"}
 _KNOWN = get_default_algorithms()
@@ -27,7 +27,7 @@ _KNOWN = get_default_algorithms()
 
 @dataclass(frozen=True)
 class Jws:
-    """A request as it was signed. header: what is protected. payload: b"" where only a resource is asked for."""
+    """A parsed JWS. `header` is the protected header. `payload` is empty for a POST-as-GET request."""
 
     header: Mapping[str, Any]
     payload: bytes = field(repr=False)
@@ -35,17 +35,17 @@ class Jws:
     signed: bytes = field(repr=False)
 
     def members(self) -> dict[str, Any]:
-        """The payload as a JSON object. Raises Problem."""
+        """Parse the payload. Raise Problem unless it is a JSON object."""
         return _object(self.payload, "payload")
 
 
 def encoded(data: bytes) -> str:
-    """Base64url as ACME has it: without padding."""
+    """Encode bytes as unpadded base64url."""
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
 def decoded(text: Any, what: str) -> bytes:
-    """The same back. Raises Problem."""
+    """Decode unpadded base64url. Raise Problem if it is malformed."""
     try:
         if not isinstance(text, str) or "=" in text or not text.isascii():
             raise ValueError
@@ -55,7 +55,7 @@ def decoded(text: Any, what: str) -> bytes:
 
 
 def read(message: Mapping[str, Any]) -> Jws:
-    """A message in the flattened form. Raises Problem."""
+    """Parse a JWS in the flattened JSON serialization. Raise Problem if it is malformed."""
     protected, payload, signature = (message.get(name) for name in ("protected", "payload", "signature"))
     if message.get("header") or message.get("signatures"):
         raise malformed("a request must have exactly one signature and no unprotected header")
@@ -66,7 +66,7 @@ def read(message: Mapping[str, Any]) -> Jws:
 
 
 def public_key(given: Any) -> str:
-    """The public half of a JWK, as one text for each key. Raises Problem."""
+    """Return a JWK's public members as canonical JSON. Raise Problem if the key is invalid or unsupported."""
     names = _MEMBERS.get(str(given.get("kty"))) if isinstance(given, dict) else None
     if names is None or not all(isinstance(given.get(name), str) for name in names):
         raise Problem("badPublicKey", "the key must be RSA, EC or Ed25519")
@@ -78,27 +78,27 @@ def public_key(given: Any) -> str:
 
 
 def thumbprint(key: str) -> str:
-    """What names a key that `public_key` gave (RFC 7638)."""
+    """Return the RFC 7638 thumbprint of a canonical JWK from `public_key`."""
     return encoded(hashlib.sha256(key.encode()).digest())
 
 
 def der_of(key: str) -> bytes:
-    """The same key as certificates hold it."""
-    found: bytes = _parsed(key).public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    return found
+    """Convert a canonical JWK to SubjectPublicKeyInfo DER."""
+    der: bytes = _parsed(key).public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return der
 
 
 def check(message: Jws, key: str) -> None:
-    """Raise Problem unless this key has signed the message."""
-    wanted = _algorithm(key)
-    if message.header.get("alg") != wanted:
-        raise Problem("badSignatureAlgorithm", f"alg must be {wanted} for this type of key")
-    if not _KNOWN[wanted].verify(message.signed, _parsed(key), message.signature):
+    """Raise Problem unless the message has a valid signature by `key`."""
+    algorithm = _algorithm(key)
+    if message.header.get("alg") != algorithm:
+        raise Problem("badSignatureAlgorithm", f"alg must be {algorithm} for this type of key")
+    if not _KNOWN[algorithm].verify(message.signed, _parsed(key), message.signature):
         raise malformed("the signature does not match the key")
 
 
 def check_mac(message: Jws, secret: bytes) -> None:
-    """Raise Problem unless the message has the MAC of a shared key."""
+    """Raise Problem unless the message has a valid HS256 MAC under `secret`."""
     if message.header.get("alg") != "HS256":
         raise Problem("badSignatureAlgorithm", "an external account binding must be signed with HS256")
     if not hmac.compare_digest(hmac.digest(secret, message.signed, "sha256"), message.signature):
@@ -122,9 +122,9 @@ def _parsed(key: str) -> Any:
 
 def _object(text: bytes, what: str) -> dict[str, Any]:
     try:
-        found = json.loads(text)
+        parsed = json.loads(text)
     except (ValueError, RecursionError):
-        found = None
-    if not isinstance(found, dict):
+        parsed = None
+    if not isinstance(parsed, dict):
         raise malformed(f"{what} must be a JSON object")
-    return found
+    return parsed

@@ -1,4 +1,4 @@
-"""Questions to the DNS. Loaded with the first of them, since the library takes 5 MB and a tenth of a second."""
+"""DNS queries for ACME validation. Imported on first use, because the DNS library takes 5 MB and 0.1 s to load."""
 
 from __future__ import annotations
 
@@ -9,16 +9,19 @@ from holdfast.engines.pki.acme.problems import Problem
 
 
 async def texts(name: str, server: str, within_s: float) -> list[str]:
-    """The TXT records of a name. server: "address:port"; the machine's own when empty. Raises Problem."""
+    """Return a name's TXT records. Raise Problem if the query fails.
+
+    server: the DNS server as "address:port", or empty for the system's resolver.
+    """
     try:
-        found = await _resolver(server, within_s).resolve(name, "TXT")
+        answer = await _resolver(server, within_s).resolve(name, "TXT")
     except dns.exception.DNSException as error:
         raise Problem("dns", f"the TXT record of _acme-challenge cannot be resolved ({type(error).__name__})") from None
-    return [b"".join(one.strings).decode("latin-1") for one in found]
+    return [b"".join(record.strings).decode("latin-1") for record in answer]
 
 
 async def addresses(host: str, server: str, within_s: float) -> list[str]:
-    """The addresses of a host. Raises Problem."""
+    """Return a host's IP addresses. Raise Problem if the query fails."""
     try:
         return list((await _resolver(server, within_s).resolve_name(host)).addresses())
     except dns.exception.DNSException as error:

@@ -1,4 +1,4 @@
-"""Nonces, each good for one request within half an hour. Any node gives them, and none is stored before it is used."""
+"""Single-use ACME nonces, valid for 30 minutes. Any node can issue a nonce, and only used nonces are stored."""
 
 from __future__ import annotations
 
@@ -12,46 +12,46 @@ from holdfast.proto.errors import FailedPrecondition
 LIFE_S = 1800
 SLOT_S = 900
 _EARLY_S = 60
-"""How far clocks of nodes may differ."""
+"""The tolerated clock skew between nodes."""
 
 _SECRET = "acme/secret"  # noqa: S105 - where it is
 _SIZES = (5, 16)
 
 
 async def begin(ctx: HandlerContext, view: StorageView) -> None:
-    """Make the key that they are known by, unless there is one."""
+    """Generate the HMAC key for nonces, unless it exists."""
     if await view.get(_SECRET) is None:
         view.put(_SECRET, ctx.random_bytes(32))
 
 
 async def new(ctx: HandlerContext, view: StorageView) -> str:
-    """A nonce."""
+    """Return a new nonce."""
     body = int(ctx.now.timestamp()).to_bytes(_SIZES[0]) + ctx.random_bytes(_SIZES[1])
     return jws.encoded(body + await _mac(view, body))
 
 
 async def use(ctx: HandlerContext, view: StorageView, nonce: object) -> None:
-    """Take a nonce, once. Raises Problem."""
-    refused = Problem(
+    """Consume a nonce. Raise Problem if it is invalid, expired or already used."""
+    bad_nonce = Problem(
         "badNonce", "the nonce is unknown, expired or already used: retry with the nonce in this response"
     )
     try:
-        given = jws.decoded(nonce, "nonce")
+        raw = jws.decoded(nonce, "nonce")
     except Problem:
-        raise refused from None
+        raise bad_nonce from None
     size = sum(_SIZES)
-    body, mac = given[:size], given[size:]
+    body, mac = raw[:size], raw[size:]
     if not hmac.compare_digest(mac, await _mac(view, body)):
-        raise refused
-    made, now = int.from_bytes(body[: _SIZES[0]]), int(ctx.now.timestamp())
-    path = f"acme/used/{made // SLOT_S}/{body[_SIZES[0] :].hex()}"
-    if not now - LIFE_S < made <= now + _EARLY_S or await view.get(path) is not None:
-        raise refused
+        raise bad_nonce
+    issued_at, now = int.from_bytes(body[: _SIZES[0]]), int(ctx.now.timestamp())
+    path = f"acme/used/{issued_at // SLOT_S}/{body[_SIZES[0] :].hex()}"
+    if not now - LIFE_S < issued_at <= now + _EARLY_S or await view.get(path) is not None:
+        raise bad_nonce
     view.put(path, b"1")
 
 
 def ended(slot: str, now_s: float) -> bool:
-    """Whether no nonce of a slot is taken any more."""
+    """Return whether all nonces of a time slot have expired."""
     return (int(slot) + 1) * SLOT_S + LIFE_S + _EARLY_S < now_s
 
 

@@ -1,4 +1,4 @@
-"""Orders: which hosts a certificate is wanted for, and the certificate once all of them were shown to be somebody's."""
+"""ACME order endpoints: create an order, finalize it once all identifiers are validated, and fetch the certificate."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from holdfast.engines.pki.role import ANY_KEY, SUBJECT, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 LIFE_S = store.DAY_S
-"""How long somebody has for an order."""
+"""The lifetime of an order and its authorizations."""
 
 IDENTIFIERS_MAX = 100
 ORDERS_MAX = 1000
-"""How many an account may have within some days."""
+"""The maximum number of stored orders per account. Orders are deleted after a few days."""
 
 _HOST_MAX, _LABEL_MAX = 253, 63
-"""How long a name may be in the DNS, and each part of it."""
+"""The maximum lengths of a DNS name and of a label."""
 
 _BY_HTTP, _BY_DNS = ("http-01",), ("dns-01",)
 
@@ -39,18 +39,18 @@ _PEM_CHAIN = "application/pem-certificate-chain"
 
 
 async def make(asked: Asked) -> Answer:
-    """Begin an order."""
-    wanted = asked.message.members()
-    if wanted.get("notBefore"):
+    """Create an order, with a pending authorization for each identifier."""
+    payload = asked.message.members()
+    if payload.get("notBefore"):
         raise malformed("notBefore is not supported: certificates are valid immediately")
-    identifiers = _identifiers(wanted.get("identifiers"))
+    identifiers = _identifiers(payload.get("identifiers"))
     check_names(asked.directory.role, identifiers)
     folder = f"acme/of/{asked.account_id}"
     if len(await asked.view.list(folder, limit=ORDERS_MAX)) >= ORDERS_MAX:
         raise Problem(
             "rateLimited", f"the account has created {ORDERS_MAX} orders in the last few days: retry in a day"
         )
-    not_after = _end(asked, wanted.get("notAfter"))
+    not_after = _end(asked, payload.get("notAfter"))
     accounts.used(asked)
     expires, authorizations = asked.now + LIFE_S, []
     for kind, value in identifiers:
@@ -58,7 +58,7 @@ async def make(asked: Asked) -> Answer:
         challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS)
         authorization = Authorization(
             account=asked.account_id, kind=kind, value=value.removeprefix("*."), wildcard=wildcard, expires=expires,
-            directory=asked.directory.name, tokens={one: jws.encoded(asked.ctx.random_bytes(32)) for one in challenges},
+            directory=asked.directory.name, tokens={challenge: jws.encoded(asked.ctx.random_bytes(32)) for challenge in challenges},
         )  # fmt: skip
         authorizations.append(store.new_id(asked.ctx))
         records.save(asked.view, store.place("authz", authorizations[-1]), authorization)
@@ -73,24 +73,24 @@ async def make(asked: Asked) -> Answer:
 
 
 async def read(asked: Asked) -> Answer:
-    """An order, and how far it is."""
+    """Return an order and its status."""
     return await _shown(asked, *await _own(asked))
 
 
 async def of_account(asked: Asked) -> Answer:
-    """The orders of an account."""
-    found = await asked.view.list(f"acme/of/{asked.account_id}", limit=ORDERS_MAX)
-    return Answer({"orders": [asked.url("order", one) for one in sorted(found)]})
+    """List the URLs of the account's orders."""
+    order_ids = await asked.view.list(f"acme/of/{asked.account_id}", limit=ORDERS_MAX)
+    return Answer({"orders": [asked.url("order", order_id) for order_id in sorted(order_ids)]})
 
 
 async def finalize(asked: Asked) -> Answer:
-    """Sign the request of an order whose hosts have all been shown."""
+    """Sign the CSR of an order whose authorizations are all valid."""
     order_id, order = await _own(asked)
     status, _ = await _status(asked, order)
     if status != store.READY:
         raise Problem("orderNotReady", f"the order is {status}: all its authorizations must be valid first")
     role = asked.directory.role
-    check_names(role, order.identifiers)  # which may have changed since
+    check_names(role, order.identifiers)  # the role may have changed since the order was created
     request = _request(jws.decoded(asked.message.members().get("csr"), "csr"))
     subject = _wanted(request, order)
     public = request.public_key()
@@ -103,30 +103,33 @@ async def finalize(asked: Asked) -> Answer:
         raise Problem("badCSR", "the CSR uses the account key: generate a separate key for the certificate")
     if role.key_type != ANY_KEY and (kind != role.key_type or bits < role.key_bits):
         raise Problem("badCSR", f"the role requires a key of type {role.key_type} with at least {role.key_bits} bits")
-    by_kind = {kind: tuple(value for one, value in order.identifiers if one == kind) for kind in ("dns", "ip")}
-    places = {name: getattr(role, name) for name in SUBJECT}
+    by_kind = {
+        kind: tuple(value for identifier_type, value in order.identifiers if identifier_type == kind)
+        for kind in ("dns", "ip")
+    }
+    attributes = {name: getattr(role, name) for name in SUBJECT}
     plan = Plan(
-        public=keys.public_der(public), subject=Subject(common_name=subject, **places),
+        public=keys.public_der(public), subject=Subject(common_name=subject, **attributes),
         names=Names(dns=by_kind["dns"], ips=by_kind["ip"]),
     )  # fmt: skip
     ctx = msgspec.structs.replace(asked.ctx, data={"not_after": order.not_after})
     try:
-        answer = (await signing.signed(ctx, asked.view, role, plan)).data or {}
-    except (InvalidArgument, FailedPrecondition, NotFound) as error:  # it is the issuer's or the role's
+        issued = (await signing.signed(ctx, asked.view, role, plan)).data or {}
+    except (InvalidArgument, FailedPrecondition, NotFound) as error:  # a fault of the issuer or role, not the client
         raise Problem("serverInternal", error.message) from None
     if not role.no_store:
-        path = f"certs/{answer['serial_number'].replace(':', '-')}"
-        kept = await records.find(asked.view, path, Certificate)
-        assert kept is not None, "it was put there just now"
-        records.save(asked.view, path, msgspec.structs.replace(kept, account=asked.account_id))
-    chain = [answer["certificate"], *answer["ca_chain"]]
+        path = f"certs/{issued['serial_number'].replace(':', '-')}"
+        record = await records.find(asked.view, path, Certificate)
+        assert record is not None, "it was put there just now"
+        records.save(asked.view, path, msgspec.structs.replace(record, account=asked.account_id))
+    chain = [issued["certificate"], *issued["ca_chain"]]
     order = msgspec.structs.replace(order, certificate="\n".join(chain) + "\n")
     records.save(asked.view, store.place("orders", order_id), order)
     return await _shown(asked, order_id, order)
 
 
 async def certificate(asked: Asked) -> Answer:
-    """The certificate of an order, and those above it."""
+    """Return an order's certificate chain in PEM."""
     _, order = await _own(asked)
     if not order.certificate:
         raise Problem("orderNotReady", "the order has no certificate yet: finalize it first")
@@ -134,7 +137,7 @@ async def certificate(asked: Asked) -> Answer:
 
 
 def check_names(role: Role, identifiers: tuple[tuple[str, str], ...]) -> None:
-    """Raise Problem unless a role lets its certificates be for all of these."""
+    """Raise Problem unless the role allows all identifiers."""
     dns = tuple(value for kind, value in identifiers if kind == "dns")
     ips = tuple(value for kind, value in identifiers if kind == "ip")
     try:
@@ -152,16 +155,16 @@ async def _own(asked: Asked) -> tuple[str, Order]:
 
 
 async def _status(asked: Asked, order: Order) -> tuple[str, Mapping[str, Any] | None]:
-    """How far an order is, by its authorizations, and what went wrong with one."""
+    """Return an order's status, derived from its authorizations, and the problem that invalidated it, if any."""
     if order.certificate:
         return store.VALID, None
     if order.expires <= asked.now:
         return store.INVALID, malformed("the order has expired: create a new order").shown
-    found = [await store.load(asked.view, "authz", one, Authorization) for one in order.authorizations]
-    for one in found:
-        if one.status in (store.INVALID, store.DEACTIVATED):
-            return store.INVALID, one.problem
-    return store.READY if all(one.status == store.VALID for one in found) else store.PENDING, None
+    authorizations = [await store.load(asked.view, "authz", authz, Authorization) for authz in order.authorizations]
+    for authz in authorizations:
+        if authz.status in (store.INVALID, store.DEACTIVATED):
+            return store.INVALID, authz.problem
+    return store.READY if all(authz.status == store.VALID for authz in authorizations) else store.PENDING, None
 
 
 async def _shown(asked: Asked, order_id: str, order: Order, status: int = 200) -> Answer:
@@ -171,7 +174,7 @@ async def _shown(asked: Asked, order_id: str, order: Order, status: int = 200) -
         "status": state,
         "expires": rfc3339(datetime.fromtimestamp(order.expires, UTC)),
         "identifiers": [{"type": kind, "value": value} for kind, value in order.identifiers],
-        "authorizations": [asked.url("authorization", one) for one in order.authorizations],
+        "authorizations": [asked.url("authorization", authz_id) for authz_id in order.authorizations],
         "finalize": f"{url}/finalize",
     }
     if order.not_after:
@@ -193,22 +196,22 @@ def _identifier(given: Any) -> tuple[str, str]:
     kind, value = (given.get("type"), given.get("value")) if isinstance(given, dict) else (None, None)
     if not isinstance(value, str) or kind not in ("dns", "ip"):
         raise Problem("unsupportedIdentifier", "each identifier must have the type dns or ip, and a value")
-    found = _named(value)
+    identifier = _named(value)
     if kind == "ip":
-        if found[0] != "ip" or "%" in value:
+        if identifier[0] != "ip" or "%" in value:
             raise malformed("an identifier of type ip must be an IP address")
-        return found
-    host = found[1].removeprefix("*.")
+        return identifier
+    host = identifier[1].removeprefix("*.")
     numeric = host.rpartition(".")[2].isdigit()
-    if found[0] != "dns" or "*" in host or numeric or not names.is_host(host) or len(found[1]) > _HOST_MAX:
+    if identifier[0] != "dns" or "*" in host or numeric or not names.is_host(host) or len(identifier[1]) > _HOST_MAX:
         raise Problem("rejectedIdentifier", "an identifier of type dns must be a host name, optionally preceded by *.")
     if any(len(label) > _LABEL_MAX for label in host.split(".")):
         raise Problem("rejectedIdentifier", f"each label of a host name must have at most {_LABEL_MAX} characters")
-    return found
+    return identifier
 
 
 def _named(value: str) -> tuple[str, str]:
-    """A name, as somebody wrote it, as the identifier that it is."""
+    """Normalize a host name or IP address to a (type, value) identifier."""
     try:
         return "ip", str(ipaddress.ip_address(value))
     except ValueError:
@@ -225,21 +228,21 @@ def _request(der: bytes) -> x509.CertificateSigningRequest:
 
 
 def _wanted(request: x509.CertificateSigningRequest, order: Order) -> str:
-    """The common name of a request, which has to ask for what was ordered and nothing else."""
+    """Return the CSR's common name. Raise Problem unless the CSR's names equal the order's identifiers."""
     try:
-        found, common_name = names.of_request(request), names.common_name_of(request)
+        sans, common_name = names.of_request(request), names.common_name_of(request)
     except InvalidArgument as error:
         raise Problem("badCSR", error.message) from None
-    asked = {("dns", _named(one)[1]) for one in found.dns} | {("ip", one) for one in found.ips}
+    requested = {("dns", _named(name)[1]) for name in sans.dns} | {("ip", name) for name in sans.ips}
     if common_name:
-        asked.add(_named(common_name))
-    if found.emails or found.uris or found.others or asked != set(order.identifiers):
+        requested.add(_named(common_name))
+    if sans.emails or sans.uris or sans.others or requested != set(order.identifiers):
         raise Problem("badCSR", "the names in csr differ from the order's identifiers")
     return common_name
 
 
 def _end(asked: Asked, text: Any) -> str:
-    """When a certificate is to end, if that was said."""
+    """Validate an order's notAfter and return it, or "" if it is not set."""
     if not text:
         return ""
     try:

@@ -1,4 +1,4 @@
-"""ACME's paths, below each of a mount's directories, and how it is configured."""
+"""The ACME paths under each of a mount's directories, and the config/acme endpoint."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ _SIGNED = {
 
 
 def paths() -> Iterator[PathSpec]:
-    """All of them."""
+    """Yield all ACME paths."""
     yield _path(
         "config/acme",
         "The ACME configuration.",
@@ -95,24 +95,24 @@ def paths() -> Iterator[PathSpec]:
             Operation.UPDATE: OperationSpec(write_config, "Update the ACME configuration.", CONFIG),
         },
     )
-    keys = {Operation.LIST: OperationSpec(accounts.bindings, "List the ids of unused EAB keys.")}
-    yield _path("eab", "Unused external account binding (EAB) keys.", keys)
-    gone = {Operation.DELETE: OperationSpec(accounts.remove_binding, "Delete an EAB key.")}
-    yield _path("eab/{binding}", "An external account binding (EAB) key.", gone)
+    list_eab = {Operation.LIST: OperationSpec(accounts.bindings, "List the ids of unused EAB keys.")}
+    yield _path("eab", "Unused external account binding (EAB) keys.", list_eab)
+    delete_eab = {Operation.DELETE: OperationSpec(accounts.remove_binding, "Delete an EAB key.")}
+    yield _path("eab/{binding}", "An external account binding (EAB) key.", delete_eab)
     for base in _DIRECTORIES:
-        shown = {Operation.READ: OperationSpec(directory.show, "Read the URLs of the ACME endpoints.")}
-        yield _path(f"{base}/directory", "An ACME directory.", shown, public=True)
+        read_directory = {Operation.READ: OperationSpec(directory.show, "Read the URLs of the ACME endpoints.")}
+        yield _path(f"{base}/directory", "An ACME directory.", read_directory, public=True)
         nonce = {Operation.READ: OperationSpec(directory.new_nonce, "Get a new nonce.")}
         yield _path(f"{base}/new-nonce", "Single-use ACME nonces.", nonce, public=True)
-        bound = {Operation.UPDATE: OperationSpec(accounts.new_binding, "Create an EAB key.")}
+        create_eab = {Operation.UPDATE: OperationSpec(accounts.new_binding, "Create an EAB key.")}
         yield _path(
             f"{base}/new-eab",
             "Creates external account binding (EAB) keys, which authorize a client to create an ACME account.",
-            bound,
+            create_eab,
         )
         for pattern, (handler, help_) in _SIGNED.items():
-            served = {Operation.UPDATE: OperationSpec(handler, help_, _MESSAGE, in_turn=False)}
-            yield _path(f"{base}/{pattern}", f"ACME: {help_}", served, public=True)
+            operations = {Operation.UPDATE: OperationSpec(handler, help_, _MESSAGE, in_turn=False)}
+            yield _path(f"{base}/{pattern}", f"ACME: {help_}", operations, public=True)
 
 
 def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec], *, public: bool = False) -> PathSpec:
@@ -121,17 +121,17 @@ def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """How ACME is served."""
+    """Return the ACME configuration."""
     config = await store.config(view)
-    found: dict[str, Any] = {name: getattr(config, name) for name in CONFIG}
-    shown = {name: list(value) if isinstance(value, tuple) else value for name, value in found.items()}
-    return Response(data=shown, warnings=_missing(config, (await records.settings(view)).path))
+    values: dict[str, Any] = {name: getattr(config, name) for name in CONFIG}
+    body = {name: list(value) if isinstance(value, tuple) else value for name, value in values.items()}
+    return Response(data=body, warnings=_missing(config, (await records.settings(view)).path))
 
 
 async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change that."""
+    """Validate and update the ACME configuration."""
     before = await store.config(view)
-    changed = msgspec.structs.replace(before, **{name: one for name, one in ctx.data.items() if one is not None})
+    changed = msgspec.structs.replace(before, **{name: value for name, value in ctx.data.items() if value is not None})
     for name in ("allowed_roles", "allowed_issuers"):
         if not getattr(changed, name):
             raise InvalidArgument(f"{name} must not be empty: use * to allow all, or set enabled=false", field=name)
@@ -140,20 +140,23 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
     if not changed.max_ttl:
         raise InvalidArgument("max_ttl must be greater than 0", field="max_ttl")
     policy = changed.default_directory_policy
-    named = policy.removeprefix("role:") if policy.startswith("role:") else ""
-    if not named and policy not in ("sign-verbatim", "forbid"):
+    default_role = policy.removeprefix("role:") if policy.startswith("role:") else ""
+    if not default_role and policy not in ("sign-verbatim", "forbid"):
         raise InvalidArgument(
             "default_directory_policy must be sign-verbatim, role:NAME or forbid", field="default_directory_policy"
         )
-    roles = {*(() if changed.allowed_roles == store.ANY else changed.allowed_roles), *((named,) if named else ())}
+    roles = {
+        *(() if changed.allowed_roles == store.ANY else changed.allowed_roles),
+        *((default_role,) if default_role else ()),
+    }
     for role in roles:
         if await records.find(view, f"roles/{role}", Role) is None:
             raise InvalidArgument("the role does not exist: create it at roles/<name> first", field="allowed_roles")
-    if named and changed.allowed_roles != store.ANY and named not in changed.allowed_roles:
+    if default_role and changed.allowed_roles != store.ANY and default_role not in changed.allowed_roles:
         raise InvalidArgument("the role in default_directory_policy is not in allowed_roles", field="allowed_roles")
-    there = await records.index(view)
+    index = await records.index(view)
     for issuer in () if changed.allowed_issuers == store.ANY else changed.allowed_issuers:
-        if not records.resolve(there.issuers, issuer, there.issuer):
+        if not records.resolve(index.issuers, issuer, index.issuer):
             raise InvalidArgument("allowed_issuers names an issuer that does not exist", field="allowed_issuers")
     if changed.enabled:
         if missing := _missing(changed, (await records.settings(view)).path):

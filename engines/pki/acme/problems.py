@@ -1,4 +1,4 @@
-"""What ACME's clients are told when a request is refused (RFC 8555, 6.7)."""
+"""ACME errors, returned to clients as problem documents (RFC 8555, 6.7)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _STATUS = {
 
 
 class Problem(Exception):
-    """kind: one of RFC 8555. detail: for people; it quotes nothing that was sent."""
+    """An ACME error. `kind` is an RFC 8555 error type. `detail` is a message that never quotes the request."""
 
     def __init__(self, kind: str, detail: str) -> None:
         super().__init__(detail)
@@ -20,15 +20,15 @@ class Problem(Exception):
 
     @property
     def status(self) -> int:
-        """Of the HTTP answer."""
+        """The HTTP status code."""
         return _STATUS.get(self.kind, 400)
 
     @property
     def shown(self) -> dict[str, Any]:
-        """As clients know it."""
+        """The problem document for the response body."""
         return {"type": f"urn:ietf:params:acme:error:{self.kind}", "detail": self.detail, "status": self.status}
 
 
 def malformed(detail: str) -> Problem:
-    """A request that is not as it has to be."""
+    """Return the error for a malformed request."""
     return Problem("malformed", detail)

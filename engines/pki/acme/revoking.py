@@ -1,4 +1,4 @@
-"""Revoking by ACME: for the account that a certificate was signed for, and for whoever has its key (RFC 8555, 7.6)."""
+"""The ACME revoke-cert endpoint (RFC 8555, 7.6)."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from holdfast.engines.pki.acme.problems import Problem, malformed
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _REASONS = (0, 1, 2, 3, 4, 5, 6, 8, 9, 10)
-"""Those of RFC 5280. Lists here give none."""
+"""The reason codes of RFC 5280. They are accepted, but not included in CRLs."""
 
 
 async def revoke(asked: Asked) -> Answer:
-    """Take a certificate back."""
-    wanted = asked.message.members()
-    der = jws.decoded(wanted.get("certificate"), "certificate")
-    if wanted.get("reason", 0) not in _REASONS:
+    """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
+    payload = asked.message.members()
+    der = jws.decoded(payload.get("certificate"), "certificate")
+    if payload.get("reason", 0) not in _REASONS:
         raise Problem("badRevocationReason", "reason is not a revocation reason of RFC 5280")
     try:
         certificate = x509.load_der_x509_certificate(der)
-        serial, found = await revoking.named(asked.view, forms.pem(der))
-        if found.certificate != der:  # somebody's own, with the serial number of another
+        serial, record = await revoking.named(asked.view, forms.pem(der))
+        if record.certificate != der:  # a different certificate with the same serial number
             raise InvalidArgument("another certificate")
     except (*forms.UNREADABLE, InvalidArgument, FailedPrecondition):
         raise malformed(
@@ -32,14 +32,14 @@ async def revoke(asked: Asked) -> Answer:
     if asked.account is None:
         allowed = jws.der_of(asked.key) == keys.public_der(certificate.public_key())
     else:
-        allowed = bool(found.account) and found.account == asked.account_id
+        allowed = bool(record.account) and record.account == asked.account_id
     if not allowed:
         raise Problem(
             "unauthorized",
             "the request must be signed by the account that ordered the certificate, or with the certificate's key",
         )
-    if found.revoked:
+    if record.revoked:
         raise Problem("alreadyRevoked", "the certificate is already revoked")
-    if found.expires > asked.now:
-        await revoking.taken_back(asked.view, serial, found, asked.ctx.now)
+    if record.expires > asked.now:
+        await revoking.taken_back(asked.view, serial, record, asked.ctx.now)
     return Answer(b"")

@@ -1,17 +1,17 @@
-"""What ACME keeps in a mount's view.
+"""The ACME records in a mount's storage.
 
-acme/config                    how it is served (`Config`)
-acme/secret                    the key of the nonces, 32 bytes
-acme/used/<slot>/<nonce>       a nonce that was used
+acme/config                    the configuration (`Config`)
+acme/secret                    the 32-byte HMAC key for nonces
+acme/used/<slot>/<nonce>       a used nonce
 acme/accounts/<id>             an account (`Account`)
-acme/keys/<thumbprint>/<mark>  the id of the account that has this key in a directory (`mark_of`)
-acme/eab/<id>                  a key that binds one account (`Binding`)
+acme/keys/<thumbprint>/<hash>  the id of the account with this key in a directory; `mark_of` computes <hash>
+acme/eab/<id>                  an unused EAB key (`Binding`)
 acme/orders/<day>/<id>         an order (`Order`)
-acme/authz/<day>/<id>          that somebody has a host, or has yet to show it (`Authorization`)
-acme/of/<account>/<day>-<id>   an order of an account
-acme/checks/<day>-<id>         there while an authorization is checked
+acme/authz/<day>/<id>          an authorization (`Authorization`)
+acme/of/<account>/<day>-<id>   the index of an account's orders
+acme/checks/<day>-<id>         a marker that exists while an authorization is being validated
 
-Ids of orders and authorizations begin with the day that they were made on, so that whole days are removed.
+The ids of orders and authorizations start with their creation day, so that cleanup can delete whole days.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ _ID = re.compile(r"[0-9]{1,6}-[0-9a-f]{32}")
 
 
 class Config(Record, frozen=True, kw_only=True):
-    """Members as Vault's; allowed_addresses: the networks that hosts may be in, () for all but this machine's own."""
+    """The ACME configuration. The fields are Vault's, except for allowed_addresses.
+
+    allowed_addresses: the networks that validation may connect to; see `validation.may_be_asked` for the default.
+    """
 
     enabled: bool = False
     allowed_issuers: tuple[str, ...] = ANY
@@ -52,8 +55,13 @@ class Config(Record, frozen=True, kw_only=True):
 
 
 class Account(Record, frozen=True, kw_only=True):
-    """key: of `jws.public_key`. directory: the one that it was made in. binding: the id of its external account. used:
-    the Unix time on whose day it was made, or began its latest order; 0 where that is not known."""
+    """An ACME account.
+
+    key: the account key as a canonical JWK.
+    directory: the directory in which the account was created.
+    binding: the id of the account's EAB key, if any.
+    used: the Unix time of the account's creation or latest order, accurate to a day. 0 if unknown.
+    """
 
     key: str
     directory: str
@@ -65,7 +73,7 @@ class Account(Record, frozen=True, kw_only=True):
 
 
 class Binding(Record, frozen=True, kw_only=True):
-    """A key that somebody with a token had made, for one account in one directory. created: RFC 3339."""
+    """An EAB key, which authorizes the creation of one account in one directory. `created` is in RFC 3339."""
 
     secret: bytes
     directory: str
@@ -76,8 +84,14 @@ class Binding(Record, frozen=True, kw_only=True):
 
 
 class Authorization(Record, frozen=True, kw_only=True):
-    """kind: "dns" or "ip". tokens: by the type of the challenge. challenge: the type that was tried. since: when that
-    began, and when it ended. problem: as clients are shown it. Times are Unix times."""
+    """An ACME authorization for one identifier. Times are Unix times.
+
+    kind: the identifier type, "dns" or "ip".
+    tokens: the token of each challenge type.
+    challenge: the challenge type that the client chose.
+    since: when validation started.
+    problem: the problem document of a failed validation.
+    """
 
     account: str
     kind: str
@@ -93,7 +107,7 @@ class Authorization(Record, frozen=True, kw_only=True):
 
 
 class Order(Record, frozen=True, kw_only=True):
-    """identifiers: pairs of kind and value. certificate: with its chain, in PEM, once there is one."""
+    """An ACME order. `identifiers` holds (type, value) pairs. `certificate` is the PEM chain, once issued."""
 
     account: str
     identifiers: tuple[tuple[str, str], ...]
@@ -104,7 +118,7 @@ class Order(Record, frozen=True, kw_only=True):
 
 
 async def config(view: StorageView) -> Config:
-    """How it is served."""
+    """Return the ACME configuration."""
     return await view.parsed("acme/config", _config)
 
 
@@ -113,25 +127,25 @@ def _config(record: bytes | None) -> Config:
 
 
 def new_id(ctx: HandlerContext) -> str:
-    """Of an order or an authorization."""
+    """Return a new id for an order or an authorization."""
     return f"{int(ctx.now.timestamp()) // DAY_S}-{ctx.random_bytes(16).hex()}"
 
 
 def place(folder: str, name: str) -> str:
-    """Where an order or an authorization is. Raises Problem for what is no id."""
+    """Return the storage path of an order or an authorization. Raise Problem if the id is malformed."""
     if not _ID.fullmatch(name):
         raise malformed("no resource with this id exists")
     return f"acme/{folder}/{name.replace('-', '/')}"
 
 
 async def load(view: StorageView, folder: str, name: str, kind: type[T]) -> T:
-    """An order or an authorization. Raises Problem."""
-    found = await records.find(view, place(folder, name), kind)
-    if found is None:
+    """Load an order or an authorization. Raise Problem if it does not exist."""
+    record = await records.find(view, place(folder, name), kind)
+    if record is None:
         raise malformed("no resource with this id exists: it may have expired")
-    return found
+    return record
 
 
 def mark_of(directory: str) -> str:
-    """A directory as the name of a record."""
+    """Return a hash of a directory's name, for use in storage paths."""
     return hashlib.sha256(directory.encode()).hexdigest()[:32]

@@ -61,14 +61,14 @@ def may_be_asked(address: IpAddress, allowed: Sequence[str]) -> bool:
 
 
 async def _dns_01(challenge: Challenge) -> None:
-    wanted = jws.encoded(hashlib.sha256(challenge.answer.encode()).digest())
-    found = await (await _lookups()).texts(f"_acme-challenge.{challenge.host}", challenge.resolver, STEP_S)
-    if wanted not in found:
+    expected = jws.encoded(hashlib.sha256(challenge.answer.encode()).digest())
+    txt_records = await (await _lookups()).texts(f"_acme-challenge.{challenge.host}", challenge.resolver, STEP_S)
+    if expected not in txt_records:
         raise Problem("incorrectResponse", "the TXT record of _acme-challenge does not match this challenge")
 
 
 async def _http_01(challenge: Challenge) -> None:
-    addresses = [one for one in await _addresses(challenge) if may_be_asked(one, challenge.allowed)]
+    addresses = [candidate for candidate in await _addresses(challenge) if may_be_asked(candidate, challenge.allowed)]
     if not addresses:
         raise Problem(
             "connection", "the host has no address that validation may contact: check allowed_addresses in config/acme"
@@ -95,11 +95,11 @@ async def _addresses(challenge: Challenge) -> list[IpAddress]:
     try:
         if challenge.resolver:
             answers = await (await _lookups()).addresses(challenge.host, challenge.resolver, STEP_S)
-            return [ipaddress.ip_address(one) for one in answers]
+            return [ipaddress.ip_address(entry) for entry in answers]
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(STEP_S):
-            found = await loop.getaddrinfo(challenge.host, None, type=socket.SOCK_STREAM)
-        return [ipaddress.ip_address(one[4][0]) for one in found]
+            address_infos = await loop.getaddrinfo(challenge.host, None, type=socket.SOCK_STREAM)
+        return [ipaddress.ip_address(entry[4][0]) for entry in address_infos]
     except (OSError, UnicodeError) as error:
         raise Problem("dns", f"the host name cannot be resolved ({type(error).__name__})") from None
 
@@ -114,14 +114,14 @@ async def _fetched(challenge: Challenge, address: str) -> bytes:
     path, tls = f"/.well-known/acme-challenge/{challenge.token}", False
     limits = http.Limits(STEP_S, _ANSWER_BYTES_MAX, truncate=True)
     for _ in range(_REDIRECTS_MAX):
-        answer = await http.probe(
+        response = await http.probe(
             address, HTTPS_PORT if tls else HTTP_PORT, challenge.host, path, tls=tls, limits=limits
         )
-        if not 300 <= answer.status < 400:
-            if answer.status != 200:
-                raise Problem("unauthorized", f"the host returned HTTP status {answer.status}")
-            return answer.body
-        path, tls = _followed(challenge.host, answer.headers.get("Location", ""), tls=tls)
+        if not 300 <= response.status < 400:
+            if response.status != 200:
+                raise Problem("unauthorized", f"the host returned HTTP status {response.status}")
+            return response.body
+        path, tls = _followed(challenge.host, response.headers.get("Location", ""), tls=tls)
     raise Problem("connection", "the host redirects too many times")
 
 
@@ -130,8 +130,12 @@ def _followed(host: str, location: str, *, tls: bool) -> tuple[str, bool]:
     try:
         parts = urllib.parse.urlsplit(location)
         scheme = parts.scheme or ("https" if tls else "http")
-        usual = {"http": HTTP_PORT, "https": HTTPS_PORT}.get(scheme)
-        same = (parts.hostname or host) == host.strip("[]") and usual is not None and parts.port in (None, usual)
+        default_port = {"http": HTTP_PORT, "https": HTTPS_PORT}.get(scheme)
+        same = (
+            (parts.hostname or host) == host.strip("[]")
+            and default_port is not None
+            and parts.port in (None, default_port)
+        )
     except ValueError:
         same, parts, scheme = False, urllib.parse.SplitResult("", "", "", "", ""), ""
     path = urllib.parse.urlunsplit(("", "", parts.path or "/", parts.query, ""))

@@ -1,1 +1,1 @@
-"""Certificates that the mount keeps with their keys and renews by itself."""
+"""Managed certificates, which the mount stores with their private keys and renews automatically."""

@@ -1,4 +1,4 @@
-"""Making a version by its policy: signed by its own key, by a role of the mount, or a request for somebody else."""
+"""Issuance under a managed certificate's policy: self-signed, signed by a role, or as a CSR for an external CA."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ _INFORMATIONAL = (
 
 
 async def new_key(ctx: HandlerContext, policy: Policy) -> bytes:
-    """A new key as the policy wants it."""
+    """Generate a private key of the type and size in the policy."""
     return await ctx.compute(keys.new_key, policy.key_type, keys.bits_of(policy.key_type, policy.key_bits))
 
 
 async def certified(
     ctx: HandlerContext, view: StorageView, managed: Managed, private: bytes, tags: dict[str, str]
 ) -> Version:
-    """The certificate of a key. Raises InvalidArgument for what the role does not allow."""
+    """Issue a version for a private key. Raise InvalidArgument if the role does not allow the certificate."""
     policy = managed.policy
     if policy.issuer == SELF:
         certificate = await ctx.compute(signed_by_itself, policy, int(ctx.now.timestamp()), records.new_serial(ctx),
@@ -72,24 +72,24 @@ async def by_role(
             " certificate's policy again with a token that may issue with the new role"
         )
     issuing.check_key(role, *keys.kind_of(keys.load_public(public)))
-    subject, wanted = subject_of(policy.subject), names_of(policy)
+    subject, requested_sans = subject_of(policy.subject), names_of(policy)
     cn = names.common_name(role, subject.common_name, ctx.caller)
-    found = names.names(role, wanted, cn, ctx.caller, repeat_cn=True)
-    said = {"serial_number": subject.serial_number, "user_ids": subject.user_ids}
-    plan = Plan(public=public, subject=names.subject(role, said, cn), names=found)
+    sans = names.names(role, requested_sans, cn, ctx.caller, repeat_cn=True)
+    attributes = {"serial_number": subject.serial_number, "user_ids": subject.user_ids}
+    plan = Plan(public=public, subject=names.subject(role, attributes, cn), names=sans)
     seconds = int((months_after(ctx.now, policy.months) - ctx.now).total_seconds())
-    signs = msgspec.structs.replace(
+    signing_ctx = msgspec.structs.replace(
         ctx, fields={}, data={"ttl": seconds}, mount_max_ttl_s=managed.longest_s or ctx.mount_max_ttl_s
     )
     if not managed.role:  # a trial that is neither stored nor returned
-        trial = await _sign(signs, view, msgspec.structs.replace(role, no_store=True), plan)
+        trial = await _sign(signing_ctx, view, msgspec.structs.replace(role, no_store=True), plan)
         if not _is_equivalent(x509.load_der_x509_certificate(managed.versions[managed.latest].certificate), *trial[:2]):
             raise FailedPrecondition(
                 "no authorized role is recorded for this certificate, and its renewal would differ from the current"
                 " version: write the certificate's policy again with a token that may issue with the role"
             )
-    first, *above = (one.public_bytes(Encoding.DER) for one in await _sign(signs, view, role, plan))
-    return version_of(ctx, first, tuple(above), tags)
+    leaf, *chain = (cert.public_bytes(Encoding.DER) for cert in await _sign(signing_ctx, view, role, plan))
+    return version_of(ctx, leaf, tuple(chain), tags)
 
 
 async def _sign(ctx: HandlerContext, view: StorageView, role: Role, plan: Plan) -> list[x509.Certificate]:
@@ -99,18 +99,18 @@ async def _sign(ctx: HandlerContext, view: StorageView, role: Role, plan: Plan) 
 
 
 def _is_equivalent(current: x509.Certificate, renewed: x509.Certificate, ca: x509.Certificate) -> bool:
-    """Whether two certificates have the same CA, names and usages, and the renewed one has no longer a lifetime."""
+    """Return whether a renewal has the same CA, names and usages as the current certificate, and no longer lifetime."""
     try:
         current.verify_directly_issued_by(ca)
     except (ValueError, TypeError, InvalidSignature):
         return False
-    before, after = (one.not_valid_after_utc - one.not_valid_before_utc for one in (current, renewed))
+    before, after = (cert.not_valid_after_utc - cert.not_valid_before_utc for cert in (current, renewed))
     return after <= before + _MONTH_VARIATION and _grants(current) == _grants(renewed)
 
 
 def _grants(certificate: x509.Certificate) -> tuple[object, ...]:
-    """What a certificate lets its holder do."""
-    extensions = {one.oid: one.value for one in certificate.extensions if one.oid not in _INFORMATIONAL}
+    """Return the subject and the extensions that determine what a certificate authorizes."""
+    extensions = {ext.oid: ext.value for ext in certificate.extensions if ext.oid not in _INFORMATIONAL}
     return set(certificate.subject), extensions
 
 
@@ -125,13 +125,16 @@ async def authorize(ctx: HandlerContext, view: StorageView, policy: Policy) -> s
 
 
 async def check_allowed(ctx: HandlerContext, role: str) -> None:
-    """Raise PermissionDenied unless the caller may issue by a role."""
+    """Raise PermissionDenied unless the caller may issue with the role."""
     if not await ctx.allows(Operation.UPDATE, f"issue/{role}"):
         raise PermissionDenied("permission denied: issuing with this role requires update on issue/<role>")
 
 
 async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:
-    """The role that an issuer of a policy stands for, and its name. Raises InvalidArgument."""
+    """Resolve a policy's issuer to the name and record of a role.
+
+    Raise InvalidArgument if the role does not exist, and FailedPrecondition if the issuer name is disabled.
+    """
     named = await records.find(view, f"managed-issuers/{issuer}", NamedIssuer)
     if named is not None and not named.enabled:
         raise FailedPrecondition("the issuer of this certificate is disabled: enable it, or name another")
@@ -143,13 +146,13 @@ async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:
 
 
 def requested(policy: Policy, private: bytes, key: Any = None) -> bytes:
-    """A request for somebody else to sign, in DER. key: in place of the private one."""
+    """Return a DER CSR for the policy. `key`, if set, signs instead of `private`."""
     authority = Authority(private=private)
     return certificates.request(subject_of(policy.subject), names_of(policy), authority, constraints=False, key=key)
 
 
 def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...], tags: dict[str, str]) -> Version:
-    """A version with a certificate that is there."""
+    """Build a version record for an existing certificate."""
     parsed = x509.load_der_x509_certificate(certificate)
     return Version(
         created=ctx.now, certificate=certificate, chain=chain, tags=tags,
@@ -158,35 +161,35 @@ def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...]
 
 
 def subject_of(text: str) -> Subject:
-    """A subject as people write it: "CN=www.example.com, O=Example". Raises InvalidArgument."""
-    found: dict[str, list[str]] = {}
+    """Parse a distinguished name such as "CN=www.example.com, O=Example". Raise InvalidArgument if it is invalid."""
+    attributes: dict[str, list[str]] = {}
     for part in _COMMA.split(text) if text.strip() else ():
         name, equals, value = part.partition("=")
-        member = _PARTS.get(name.strip().upper())
-        if not equals or member is None:
+        attribute = _PARTS.get(name.strip().upper())
+        if not equals or attribute is None:
             raise InvalidArgument(
                 f"subject must look like CN=www.example.com, O=Example; the allowed attributes are {', '.join(_PARTS)}",
                 field="subject",
             )
-        found.setdefault(member, []).append(_TEXT.sub(r"\1", value.strip().strip('"')))
-    common_name, serial_number = (found.pop(name, [""])[0] for name in ("common_name", "serial_number"))
-    others: dict[str, Any] = {name: tuple(values) for name, values in found.items()}
+        attributes.setdefault(attribute, []).append(_TEXT.sub(r"\1", value.strip().strip('"')))
+    common_name, serial_number = (attributes.pop(name, [""])[0] for name in ("common_name", "serial_number"))
+    others: dict[str, Any] = {name: tuple(values) for name, values in attributes.items()}
     return Subject(common_name=common_name, serial_number=serial_number, **others)
 
 
 def names_of(policy: Policy) -> Names:
-    """The other names that a policy has."""
+    """Return the policy's subject alternative names."""
     return names.asked_for({name: getattr(policy, name) for name in ("alt_names", "ip_sans", "uri_sans", "other_sans")})
 
 
 def signed_by_itself(policy: Policy, now: int, serial: int, private: bytes, key: Any = None) -> bytes:
-    """A certificate by its own key, in DER. key: in place of the private one."""
-    ends = months_after(datetime.fromtimestamp(now, UTC), policy.months)
+    """Return a self-signed certificate in DER. `key`, if set, signs instead of `private`."""
+    not_after = months_after(datetime.fromtimestamp(now, UTC), policy.months)
     subject = subject_of(policy.subject)
-    found = names.names(VERBATIM, names_of(policy), subject.common_name, Caller(), repeat_cn=True)
+    sans = names.names(VERBATIM, names_of(policy), subject.common_name, Caller(), repeat_cn=True)
     plan = Plan(
-        public=keys.public_der(key) if key else keys.public_of(private), subject=subject, names=found, serial=serial,
-        not_before=now - 30, not_after=int(ends.timestamp()), key_usage=certificates.usages(policy.key_usage),
+        public=keys.public_der(key) if key else keys.public_of(private), subject=subject, names=sans, serial=serial,
+        not_before=now - 30, not_after=int(not_after.timestamp()), key_usage=certificates.usages(policy.key_usage),
         purposes=policy.purposes, constraints=True,
     )  # fmt: skip
     return certificates.sign(plan, Authority(private=private), key)

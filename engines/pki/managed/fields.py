@@ -1,4 +1,4 @@
-"""The members of requests about certificates that the mount keeps, and how answers show them."""
+"""The request parameters and response formats of managed certificates."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from holdfast.proto.errors import InvalidArgument
 
 MONTHS_MAX = 1200
 BITS_MAX = 4096
-"""Of a key that the mount makes by itself: a longer one takes longer than a piece of periodic work may."""
+"""The largest key that the mount generates. A larger key would exceed the time limit of a periodic step."""
 
 POLICY: Mapping[str, Field] = {
     "issuer": Text(
@@ -85,21 +85,21 @@ ISSUER: Mapping[str, Field] = {
 }
 
 _USUAL_USAGE = ("digitalSignature", "keyEncipherment")
-_USUAL_PURPOSES = ("1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2")  # hosts, and their clients
+_USUAL_PURPOSES = ("1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2")  # serverAuth and clientAuth
 
 
 def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
-    """The policy that a request describes, over the one before. Raises InvalidArgument."""
-    given = {name: data[name] for name in POLICY if data[name] not in (None, "")}
+    """Merge the request's parameters into the previous policy. Raise InvalidArgument if the result is invalid."""
+    changes = {name: data[name] for name in POLICY if data[name] not in (None, "")}
     if before is None:
-        given = {"key_usage": _USUAL_USAGE, "purposes": _USUAL_PURPOSES, **given}
-    if str(given.get("issuer", "")).lower() in (SELF, UNKNOWN):
-        given["issuer"] = given["issuer"].lower()
-    if given.get("renewed_days_before"):
-        given.setdefault("renewed_at_percent", 0)
+        changes = {"key_usage": _USUAL_USAGE, "purposes": _USUAL_PURPOSES, **changes}
+    if str(changes.get("issuer", "")).lower() in (SELF, UNKNOWN):
+        changes["issuer"] = changes["issuer"].lower()
+    if changes.get("renewed_days_before"):
+        changes.setdefault("renewed_at_percent", 0)
     elif before is None:
-        given.setdefault("renewed_at_percent", RENEWED_AT_PERCENT)
-    policy: Policy = msgspec.structs.replace(before or Policy(), **given)
+        changes.setdefault("renewed_at_percent", RENEWED_AT_PERCENT)
+    policy: Policy = msgspec.structs.replace(before or Policy(), **changes)
     if not policy.subject and not policy.alt_names:
         raise InvalidArgument("subject is missing: send one, such as CN=www.example.com", field="subject")
     keys.bits_of(policy.key_type, policy.key_bits)
@@ -109,15 +109,15 @@ def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
 
 
 def shown(name: str, managed: Managed, number: int, rules: Rules) -> dict[str, Any]:
-    """A version with its policy, without its key."""
+    """Return the response fields of a version, with its policy and without its key."""
     version = managed.versions[number]
-    found = {
+    body = {
         "name": name,
         "id": id_of(managed.id, number),
         "version": number,
         "latest_version": managed.latest,
         "certificate": forms.pem(version.certificate),
-        "ca_chain": [forms.pem(one) for one in version.chain],
+        "ca_chain": [forms.pem(der) for der in version.chain],
         "created_time": rfc3339(version.created),
         "updated_time": rfc3339(version.updated or version.created),
         "not_before": rfc3339(version.begins),
@@ -131,15 +131,15 @@ def shown(name: str, managed: Managed, number: int, rules: Rules) -> dict[str, A
         **rules.shown(),
     }
     if managed.deleted is not None:
-        found |= {"deleted_time": _time(managed.deleted), "purge_time": _time(managed.purged)}
-        found["purge_protection"] = managed.protected
-    return found
+        body |= {"deleted_time": _time(managed.deleted), "purge_time": _time(managed.purged)}
+        body["purge_protection"] = managed.protected
+    return body
 
 
 def shown_policy(policy: Policy) -> dict[str, Any]:
-    """A policy as requests have it."""
-    found = {name: getattr(policy, name) for name in POLICY}
-    return {name: list(value) if isinstance(value, tuple) else value for name, value in found.items()}
+    """Return a policy in the format of its request parameters."""
+    values = {name: getattr(policy, name) for name in POLICY}
+    return {name: list(value) if isinstance(value, tuple) else value for name, value in values.items()}
 
 
 def _time(moment: datetime | None) -> str:

@@ -1,4 +1,4 @@
-"""Requests that make, read and change certificates that the mount keeps."""
+"""The handlers that create, import, read and update managed certificates."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound,
 
 
 async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a version; or, for somebody else to sign, a request."""
+    """Create a version, or a pending CSR if an external CA signs."""
     name, before = ctx.fields["name"], await store.load_to_make(ctx, view)
     policy = policy_of(ctx.data, before.policy if before else None)
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
@@ -64,16 +64,16 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def bring(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """A version with a certificate and key that were made elsewhere."""
+    """Import a certificate and its private key as a new version."""
     name, before = ctx.fields["name"], await store.load_to_make(ctx, view)
     private, certificates = await _bundle(ctx)
     leaf = certificates[0]
     kind, bits = keys.kind_of(leaf.public_key())
-    given = {**ctx.data, "key_type": ctx.data["key_type"] or kind, "key_bits": min(bits, BITS_MAX)}
-    given["subject"] = ctx.data["subject"] or leaf.subject.rfc4514_string() or "CN="
-    given["issuer"] = ctx.data["issuer"] or UNKNOWN
-    policy = policy_of(given, before.policy if before else None)
-    # Even under an unchanged policy: a renewal may have the role sign the imported key.
+    parameters = {**ctx.data, "key_type": ctx.data["key_type"] or kind, "key_bits": min(bits, BITS_MAX)}
+    parameters["subject"] = ctx.data["subject"] or leaf.subject.rfc4514_string() or "CN="
+    parameters["issuer"] = ctx.data["issuer"] or UNKNOWN
+    policy = policy_of(parameters, before.policy if before else None)
+    # Authorize even if the policy is unchanged, because a renewal may have the role sign the imported key.
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
     version = version_of(ctx, *_encoded(certificates), ctx.data["tags"] or {})
     version = msgspec.structs.replace(version, enabled=ctx.data["enabled"] is not False)
@@ -86,37 +86,37 @@ async def bring(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def merge(ctx: HandlerContext, view: StorageView) -> Response:
-    """The certificate that somebody has signed for what is pending."""
+    """Complete the pending version with the certificate that an external CA has signed."""
     name, before = ctx.fields["name"], await store.load(ctx, view)
     pending = before.pending
     if pending is None or pending.status != IN_PROGRESS:
         raise FailedPrecondition("no version is pending: request a certificate first")
     certificates = forms.read_certificates(ctx.data["certificates"], "certificates")
     public = keys.public_der(x509.load_der_x509_csr(pending.request).public_key())
-    leaf = next((one for one in certificates if keys.public_der(one.public_key()) == public), None)
+    leaf = next((cert for cert in certificates if keys.public_der(cert.public_key()) == public), None)
     if leaf is None:
         raise InvalidArgument("none of the certificates matches the key of the pending version", field="certificates")
-    ordered = [leaf, *(one for one in certificates if one is not leaf)]
+    ordered = [leaf, *(cert for cert in certificates if cert is not leaf)]
     version = version_of(ctx, *_encoded(ordered), ctx.data["tags"] or pending.tags)
     enabled = pending.enabled and ctx.data["enabled"] is not False
     version = msgspec.structs.replace(version, enabled=enabled, exportable=pending.exportable, hsm=pending.hsm)
     managed = before.with_version(version)
     if not pending.hsm:
         store.save_key(view, managed, managed.latest, await store.key_of(view, before, 0), before.policy.key_type)
-    done = msgspec.structs.replace(pending, status=COMPLETED, hsm=b"")
-    managed = msgspec.structs.replace(store.drop_pending(view, managed), pending=done)
+    completed = msgspec.structs.replace(pending, status=COMPLETED, hsm=b"")
+    managed = msgspec.structs.replace(store.drop_pending(view, managed), pending=completed)
     store.save(view, name, before, managed)
     return await _one(view, name, managed, managed.latest)
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
-    """A version, without its key."""
+    """Return a version without its private key."""
     managed = await store.load(ctx, view)
     return await _one(view, ctx.fields["name"], managed, number_of(managed, ctx.fields["version"]))
 
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change what is said of a version."""
+    """Update a version's enabled flag and tags."""
     name, before = ctx.fields["name"], await store.load(ctx, view)
     number = number_of(before, ctx.fields["version"])
     version = before.versions[number]
@@ -132,52 +132,52 @@ async def update(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def private(ctx: HandlerContext, view: StorageView) -> Response:
-    """A version with its key, as the policy says."""
+    """Return a version with its private key, in the policy's content type."""
     managed = await store.load(ctx, view)
     number = number_of(managed, ctx.fields["version"])
     version, policy = managed.versions[number], managed.policy
     if not version.enabled:
         raise FailedPrecondition("this version is disabled: enable it, or read another", details=store.DISABLED)
-    stays = not (policy.exportable and version.exportable)
-    if stays and not ctx.data["without_key"]:
+    non_exportable = not (policy.exportable and version.exportable)
+    if non_exportable and not ctx.data["without_key"]:
         raise FailedPrecondition(
             "the certificate's key is not exportable: its policy has exportable=false, or had it when the key"
             " was generated"
         )
-    key = b"" if stays else await store.key_of(view, managed, number)
+    key = b"" if non_exportable else await store.key_of(view, managed, number)
     value = await ctx.compute(
         _written, ctx.fields["name"], key, (version.certificate, *version.chain), policy.content_type
     )
-    found = shown(ctx.fields["name"], managed, number, await rules(view))
-    return Response(data={**found, "value": value, "content_type": policy.content_type})
+    body = shown(ctx.fields["name"], managed, number, await rules(view))
+    return Response(data={**body, "value": value, "content_type": policy.content_type})
 
 
 async def listed(ctx: HandlerContext, view: StorageView) -> Response:
-    """The certificates, each with its newest version. deleted: those that can be brought back."""
+    """List the active or the soft-deleted certificates, each with its latest version."""
     names, warnings = await names_in(ctx, view, store.FOLDER)
-    info, held = {}, await rules(view)
+    info, retention = {}, await rules(view)
     async for name in paced(names):
         managed = await store.find(view, name)
         if managed is not None and managed.versions and (managed.deleted is not None) is ctx.data["deleted"]:
-            info[name] = shown(name, managed, managed.latest, held)
+            info[name] = shown(name, managed, managed.latest, retention)
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
 
 async def versions(ctx: HandlerContext, view: StorageView) -> Response:
-    """The versions of a certificate, oldest first."""
-    name, managed, held = ctx.fields["name"], await store.load(ctx, view), await rules(view)
+    """List a certificate's versions, oldest first."""
+    name, managed, retention = ctx.fields["name"], await store.load(ctx, view), await rules(view)
     numbers = [number for number in sorted(managed.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
-    info = {str(number): shown(name, managed, number, held) for number in numbers}
+    info = {str(number): shown(name, managed, number, retention) for number in numbers}
     return Response(data={"keys": list(info), "key_info": info})
 
 
 async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
-    """How versions are made."""
+    """Return a certificate's policy."""
     return Response(data=shown_policy((await store.load(ctx, view)).policy))
 
 
 async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change that, for versions that are made from now on."""
+    """Update the policy for future versions."""
     before = await store.load(ctx, view)
     policy = policy_of(ctx.data, before.policy)
     try:
@@ -192,7 +192,7 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_pending(ctx: HandlerContext, view: StorageView) -> Response:
-    """What became of the latest request for a version."""
+    """Return the status and CSR of the latest request to create a version."""
     pending = (await store.load(ctx, view)).pending
     if pending is None:
         raise NotFound("no version is pending")
@@ -200,7 +200,7 @@ async def read_pending(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
-    """Give what is pending up."""
+    """Cancel the pending request."""
     before = await store.load(ctx, view)
     if before.pending is None or before.pending.status != IN_PROGRESS:
         raise FailedPrecondition("no pending version exists that could be cancelled")
@@ -210,21 +210,21 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def forget(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove what is pending, with its key."""
+    """Delete the pending request and its key."""
     name, before = ctx.fields["name"], await store.load(ctx, view)
     if before.pending is None:
         raise NotFound("no version is pending")
-    shown_ = store.shown_pending(name, before.pending)
+    body = store.shown_pending(name, before.pending)
     store.leave_pending(view, before)
     if before.versions:
         store.save(view, name, before, store.drop_pending(view, before))
     else:
         store.remove(view, name, before)
-    return Response(data=shown_)
+    return Response(data=body)
 
 
 def number_of(managed: Managed, text: str) -> int:
-    """The version that a request names: by its id, its number, or "latest". Raises NotFound."""
+    """Resolve a version id, a number or "latest" to a version number. Raise NotFound if it does not exist."""
     return version_ids.number_of(managed.id, managed.versions, managed.latest, text)
 
 
@@ -233,12 +233,15 @@ async def _one(view: StorageView, name: str, managed: Managed, number: int) -> R
 
 
 def _encoded(certificates: list[x509.Certificate]) -> tuple[bytes, tuple[bytes, ...]]:
-    first, *above = (one.public_bytes(Encoding.DER) for one in certificates)
-    return first, tuple(above)
+    leaf, *chain = (cert.public_bytes(Encoding.DER) for cert in certificates)
+    return leaf, tuple(chain)
 
 
 async def _bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certificate]]:
-    """The key and the certificates that a request brings, the key's own first. Raises InvalidArgument."""
+    """Return the private key and the certificates in the request's bundle, leaf first.
+
+    Raise InvalidArgument if the bundle is invalid.
+    """
     text = ctx.data["bundle"]
     if "-----BEGIN" not in text:
         try:
@@ -250,28 +253,28 @@ async def _bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certificate]]:
             raise InvalidArgument(
                 "bundle is neither PEM nor base64 of a PKCS #12 file that this password decrypts", field="bundle"
             ) from None
-    found = forms.blocks(text, "bundle")
-    private = [block for what, block in found if what.endswith("PRIVATE KEY")]
+    pem_blocks = forms.blocks(text, "bundle")
+    private = [block for label, block in pem_blocks if label.endswith("PRIVATE KEY")]
     if len(private) != 1:
         raise InvalidArgument("bundle must contain exactly one private key", field="bundle")
     key = await ctx.compute(keys.read_pem, private[0], "bundle")
     public = keys.public_of(key)
     certificates = forms.read_certificates(text, "bundle")
-    own = [one for one in certificates if keys.public_der(one.public_key()) == public]
-    if not own:
+    matching = [cert for cert in certificates if keys.public_der(cert.public_key()) == public]
+    if not matching:
         raise InvalidArgument("none of the certificates in the bundle matches its private key", field="bundle")
-    return key, [own[0], *(one for one in certificates if one is not own[0])]
+    return key, [matching[0], *(cert for cert in certificates if cert is not matching[0])]
 
 
 def _written(name: str, key: bytes, certificates: tuple[bytes, ...], content_type: str) -> str:
-    """A certificate with its key, if there is one: PEM, or PKCS #12 without a password in base64."""
+    """Encode certificates and an optional key as PEM, or as base64 of an unencrypted PKCS #12 file."""
     loaded = keys.load(key) if key else None
     if content_type == PEM:
         form = serialization.PrivateFormat.PKCS8
         pem = loaded.private_bytes(Encoding.PEM, form, serialization.NoEncryption()).decode() if loaded else ""
         return pem + "\n".join(map(forms.pem, certificates)) + "\n"
-    own, *others = map(x509.load_der_x509_certificate, certificates)
-    made = pkcs12.serialize_key_and_certificates(
-        name.encode(), loaded, own, others or None, serialization.NoEncryption()
+    leaf, *chain = map(x509.load_der_x509_certificate, certificates)
+    bundle = pkcs12.serialize_key_and_certificates(
+        name.encode(), loaded, leaf, chain or None, serialization.NoEncryption()
     )
-    return base64.b64encode(made).decode()
+    return base64.b64encode(bundle).decode()

@@ -1,4 +1,4 @@
-"""Certificates whose keys are in the hardware security module: see `core/plugin/helpers/crypto/hsm.py`."""
+"""Managed certificates whose keys are in the HSM. See also `core/plugin/helpers/crypto/hsm.py`."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ _SIGNS: Mapping[str, tuple[str, Any]] = {
 
 
 class Made(msgspec.Struct, frozen=True, kw_only=True):
-    """What came of a key. public, request: DER. certificate: by the key itself; b"" where somebody else signs."""
+    """The public key, CSR and self-signed certificate of an HSM key, in DER. `certificate` is b"" if a CA signs."""
 
     public: bytes
     request: bytes
@@ -57,7 +57,7 @@ class Made(msgspec.Struct, frozen=True, kw_only=True):
 async def create(
     hsm: Hsm, ctx: HandlerContext, view: StorageView, before: Managed | None, managed: Managed
 ) -> Response:
-    """Make a version; or, for somebody else to sign, a request. managed: with the policy that is to hold."""
+    """Create a version, or a pending CSR if an external CA signs. `managed` already has the new policy."""
     policy, reused = managed.policy, _reused(managed)
 
     async def work(which: bytes) -> Made:
@@ -65,8 +65,8 @@ async def create(
 
     async def finish(view: StorageView, after: Managed, which: bytes, made: Made) -> tuple[Managed, dict[str, Any]]:
         tags, enabled = ctx.data["tags"] or {}, ctx.data["enabled"] is not False
-        said: dict[str, Any] = {"issuer": policy.issuer, "tags": tags, "enabled": enabled, "exportable": False}
-        pending = Pending(status=COMPLETED, request=made.request, **said)
+        attributes: dict[str, Any] = {"issuer": policy.issuer, "tags": tags, "enabled": enabled, "exportable": False}
+        pending = Pending(status=COMPLETED, request=made.request, **attributes)
         if policy.issuer == UNKNOWN:
             pending = msgspec.structs.replace(pending, status=IN_PROGRESS, hsm=reused or which)
         else:
@@ -82,15 +82,15 @@ async def bring(
     hsm: Hsm, ctx: HandlerContext, view: StorageView, before: Managed | None, managed: Managed, version: Version,
     private: bytes,
 ) -> Response:  # fmt: skip
-    """A version whose certificate and key (PKCS #8) were made elsewhere."""
-    label, held = label_of(managed.id), await rules(view)
+    """Import a PKCS #8 key into the HSM, and add its certificate as a new version."""
+    label, retention = label_of(managed.id), await rules(view)
 
     async def work(which: bytes) -> None:
         await hsm.bring(label, which, kind_of(version), private)
 
     async def finish(view: StorageView, after: Managed, which: bytes, _: None) -> tuple[Managed, dict[str, Any]]:  # noqa: ARG001
         after = after.with_version(msgspec.structs.replace(version, exportable=False, hsm=which))
-        return after, shown(ctx.fields["name"], after, after.latest, held)
+        return after, shown(ctx.fields["name"], after, after.latest, retention)
 
     return _kept(hsm, ctx, view, before, managed, work, finish)
 
@@ -104,28 +104,30 @@ def _kept(
     work: Callable[[bytes], Awaitable[T]],
     finish: Callable[[StorageView, Managed, bytes, T], Awaitable[tuple[Managed, dict[str, Any]]]],
 ) -> Response:
-    """Have something done in the module by the id of a new key, and what came of it stored. finish: gives the
-    certificate as it is then, and the answer."""
+    """Return a response whose external side effect runs `work` in the HSM with a new key id, then stores the result.
+
+    finish: returns the updated certificate and the response data.
+    """
     require_hsm(hsm)
-    name, which, done, told = ctx.fields["name"], ctx.random_bytes(ID_BYTES), list[T](), dict[str, Any]()
-    leftover = f"{label_of(managed.id)}:{which.hex()}"
+    name, key_id, results, response_data = ctx.fields["name"], ctx.random_bytes(ID_BYTES), list[T](), dict[str, Any]()
+    leftover = f"{label_of(managed.id)}:{key_id.hex()}"
     mark_for_destruction(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
 
     async def do(_: ActContext) -> Mapping[str, Any]:
-        done.append(await work(which))
-        return told  # which `record` fills
+        results.append(await work(key_id))
+        return response_data  # filled in later by `record`
 
     async def record(view: StorageView) -> None:
-        there = await store.find(view, name)
-        if (there and there.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
+        current = await store.find(view, name)
+        if (current and current.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
             raise Conflict("the certificate was concurrently replaced or purged: retry")
-        if there and (there.deleted or (there.pending and there.pending.status == IN_PROGRESS)):
+        if current and (current.deleted or (current.pending and current.pending.status == IN_PROGRESS)):
             raise Conflict("the certificate was concurrently deleted, or another version was started: retry")
         view.delete(f"{LEFTOVER}/{leftover}")
-        after = managed if there is None else store.with_policy(ctx, there, managed.policy, managed.role)
-        after, answer = await finish(view, after, which, done[0])
-        store.save(view, name, there, after)
-        told.update(answer)
+        after = managed if current is None else store.with_policy(ctx, current, managed.policy, managed.role)
+        after, body = await finish(view, after, key_id, results[0])
+        store.save(view, name, current, after)
+        response_data.update(body)
 
     return Response(data={}, act=Act(do=do, record=record))
 
@@ -133,47 +135,51 @@ def _kept(
 async def renewed(
     hsm: Hsm, planned: dict[str, bytes], ctx: HandlerContext, view: StorageView, before: Managed, tags: dict[str, str]
 ) -> Version | None:
-    """The next version, in two pieces of periodic work: first the new key is entered as a leftover, and None is the
-    answer; then it is made. planned: keeps that in between, on this node alone, so that no two nodes make the same."""
+    """Create the next version in two periodic steps.
+
+    The first step registers a new key id for cleanup and returns None. The second generates the key and returns the
+    version. Between the steps, `planned` holds the id on this node only, so that no two nodes generate the same key. A
+    reused key needs only the second step.
+    """
     label, reused = label_of(before.id), _reused(before)
-    which = reused or planned.pop(label, b"")
-    leftover = f"{label}:{which.hex()}"
-    if not reused and (not which or await view.get(f"{LEFTOVER}/{leftover}") is None):
-        planned[label] = which = ctx.random_bytes(ID_BYTES)
-        mark_for_destruction(view, f"{label}:{which.hex()}", int(ctx.now.timestamp()) + TAKEN_S)
+    key_id = reused or planned.pop(label, b"")
+    leftover = f"{label}:{key_id.hex()}"
+    if not reused and (not key_id or await view.get(f"{LEFTOVER}/{leftover}") is None):
+        planned[label] = key_id = ctx.random_bytes(ID_BYTES)
+        mark_for_destruction(view, f"{label}:{key_id.hex()}", int(ctx.now.timestamp()) + TAKEN_S)
         return None
-    made = await make(hsm, ctx, before, which, new=not reused)
-    version = await certified(ctx, view, before, made, which, tags)
+    material = await make(hsm, ctx, before, key_id, new=not reused)
+    version = await certified(ctx, view, before, material, key_id, tags)
     view.delete(f"{LEFTOVER}/{leftover}")
     return version
 
 
 async def make(hsm: Hsm, ctx: HandlerContext, managed: Managed, which: bytes, *, new: bool) -> Made:
-    """A request by a key, and where the policy says so a certificate. new: whether the key is to be made."""
+    """Sign a CSR, and a self-signed certificate if the policy requires it. Generate the key first if `new` is set."""
     policy, label = managed.policy, label_of(managed.id)
     kind = _kind(policy) if new else kind_of(managed.versions[managed.latest])
     if new:
         public = await public_of_new(hsm, label, which, kind)
     else:
         public = keys.public_der(_certificate(managed.versions[managed.latest]).public_key())
-    algorithm, hashed = _SIGNS.get(kind, ("RS256", hashlib.sha256))
+    algorithm, hash_function = _SIGNS.get(kind, ("RS256", hashlib.sha256))
 
     async def sign(data: bytes) -> bytes:
-        signature = await hsm.use(label, which, kind, "sign", algorithm, hashed(data).digest())
+        signature = await hsm.use(label, which, kind, "sign", algorithm, hash_function(data).digest())
         return from_jws(signature) if kind in _SIGNS else signature
 
     request = await remote_keys.signed(partial(requested, policy, b""), public, sign)
     certificate = b""
     if policy.issuer == SELF:
-        given = policy, int(ctx.now.timestamp()), records.new_serial(ctx), b""
-        certificate = await remote_keys.signed(partial(signed_by_itself, *given), public, sign)
+        arguments = policy, int(ctx.now.timestamp()), records.new_serial(ctx), b""
+        certificate = await remote_keys.signed(partial(signed_by_itself, *arguments), public, sign)
     return Made(public=public, request=request, certificate=certificate)
 
 
 async def certified(
     ctx: HandlerContext, view: StorageView, managed: Managed, made: Made, which: bytes, tags: dict[str, str]
 ) -> Version:
-    """The version that a key is for; a role was allowed to sign it before."""
+    """Return the version for an HSM key, self-signed or signed by the previously authorized role."""
     if made.certificate:
         version = version_of(ctx, made.certificate, (), tags)
     else:
@@ -182,7 +188,7 @@ async def certified(
 
 
 def kind_of(version: Version) -> str:
-    """The type of a version's key, as the transit engine names it."""
+    """Return the type of a version's key, as the transit engine names it."""
     kind, bits = keys.kind_of(_certificate(version).public_key())
     return {"rsa": f"rsa-{bits}", "ec": f"ecdsa-p{bits}"}.get(kind, kind)
 
@@ -199,5 +205,5 @@ def _kind(policy: Policy) -> str:
 
 
 def _reused(managed: Managed) -> bytes:
-    """The key that the next version has, too."""
+    """Return the id of the HSM key that the next version reuses, or b"" if it needs a new key."""
     return managed.versions[managed.latest].hsm if managed.policy.reuse_key and managed.latest else b""

@@ -1,6 +1,6 @@
-"""A certificate's key as a key of its own: it signs and decrypts here, and nobody sees it.
+"""Cryptographic operations with a managed certificate's key, without exporting the key.
 
-What it may do is what its certificate says; answers have the form of the transit engine's for its keys.
+The certificate's key usage determines the allowed operations. Responses have the same format as in the transit engine.
 """
 
 from __future__ import annotations
@@ -44,22 +44,22 @@ _USAGES: Mapping[str, tuple[str, ...]] = {
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
-    """What may be known of the key of a version."""
+    """Return the public key and the attributes of a version's key."""
     managed = await store.load(ctx, view)
     number = number_of(managed, ctx.fields["version"])
     return Response(data=_shown(ctx.fields["name"], managed, number, await rules(view)))
 
 
 async def listed(ctx: HandlerContext, view: StorageView) -> Response:
-    """The keys of the versions, oldest first."""
-    managed, held = await store.load(ctx, view), await rules(view)
+    """List the keys of a certificate's versions, oldest first."""
+    managed, retention = await store.load(ctx, view), await rules(view)
     numbers = [number for number in sorted(managed.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
-    info = {str(number): _shown(ctx.fields["name"], managed, number, held) for number in numbers}
+    info = {str(number): _shown(ctx.fields["name"], managed, number, retention) for number in numbers}
     return Response(data={"keys": list(info), "key_info": info})
 
 
 async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Do one of `OPERATIONS` with the key of a version."""
+    """Perform one of `OPERATIONS` with a version's key."""
     operation, data = ctx.fields["operation"], ctx.data
     if operation not in OPERATIONS:
         raise InvalidArgument(f"operation must be one of {', '.join(OPERATIONS)}", field="operation")
@@ -71,18 +71,20 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     if operation not in _operations(certificate):
         raise FailedPrecondition(f"the certificate's key usage does not allow the operation {operation}")
     jose.check_algorithm(kind_of(version), operation, data["algorithm"])
-    found = {"id": id_of(managed.id, number), "version": number}
-    public, given = keys.public_der(certificate.public_key()), (data["value"], data["algorithm"])
+    body = {"id": id_of(managed.id, number), "version": number}
+    public, arguments = keys.public_der(certificate.public_key()), (data["value"], data["algorithm"])
     if operation == VERIFY:
-        return Response(data=found | {"valid": jose.verify(public, data["value"], data["signature"], given[1])})
+        return Response(data=body | {"valid": jose.verify(public, data["value"], data["signature"], arguments[1])})
     if operation in (ENCRYPT, WRAP):
-        done = jose.encrypt(public, *given)
+        result = jose.encrypt(public, *arguments)
     elif version.hsm:
-        done = await hsm.use(label_of(managed.id), version.hsm, kind_of(version), operation, given[1], given[0])
+        result = await hsm.use(
+            label_of(managed.id), version.hsm, kind_of(version), operation, arguments[1], arguments[0]
+        )
     else:
         private = await store.key_of(view, managed, number)
-        done = await ctx.compute(jose.sign if operation == SIGN else jose.decrypt, private, *given)
-    return Response(data=found | {"value": base64.b64encode(done).decode()})
+        result = await ctx.compute(jose.sign if operation == SIGN else jose.decrypt, private, *arguments)
+    return Response(data=body | {"value": base64.b64encode(result).decode()})
 
 
 def _shown(name: str, managed: Managed, number: int, held: Rules) -> dict[str, object]:
@@ -112,17 +114,19 @@ def _shown(name: str, managed: Managed, number: int, held: Rules) -> dict[str, o
 
 
 def _attributes(version: Version) -> Attributes:
-    """Whether and when the key may be used."""
+    """Return the attributes that determine whether and when the key may be used."""
     return Attributes(enabled=version.enabled, not_before=version.begins, expires=version.ends)
 
 
 def _operations(certificate: x509.Certificate) -> list[str]:
-    """What the key may be used for."""
+    """Return the operations that the certificate's key usage and key type allow."""
     try:
         usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
-        allowed = {one for flag, able in _USAGES.items() if getattr(usage, flag) for one in able}
+        allowed = {
+            operation for flag, operations in _USAGES.items() if getattr(usage, flag) for operation in operations
+        }
     except x509.ExtensionNotFound:
         allowed = set(OPERATIONS)
     if keys.kind_of(certificate.public_key())[0] != "rsa":
         allowed &= {SIGN, VERIFY}
-    return [one for one in OPERATIONS if one in allowed]
+    return [operation for operation in OPERATIONS if operation in allowed]

@@ -1,10 +1,10 @@
-"""What is stored of a certificate that the mount keeps. Pure.
+"""The stored records of managed certificates. No I/O.
 
-managed/<name>           the certificate with its versions (`Managed`)
-managed-keys/<id>/<n>    the private key of a version; of a pending one under 0
-managed-due/<hour>/<n>   there when <n> is to be renewed, or purged, in that hour, counted from 1970
-managed-issuers/<name>   an issuer by the name that policies have (`NamedIssuer`)
-managed-contacts         who cares for them (`Contacts`)
+managed/<name>             a certificate and its versions (`Managed`)
+managed-keys/<id>/<n>      the private key of version n; 0 is the pending version
+managed-due/<hour>/<name>  marks a certificate for renewal or purging in that hour since the Unix epoch
+managed-issuers/<name>     an issuer name that policies can use (`NamedIssuer`)
+managed-contacts           the contacts (`Contacts`)
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import msgspec
 from holdfast.engines.pki.records import Record
 
 SELF, UNKNOWN = "self", "unknown"
-"""Issuers that are none of the mount's: the certificate's own key, and somebody else who is sent a request."""
+"""Special issuer names: SELF for a self-signed certificate, and UNKNOWN for an external CA that receives a CSR."""
 
 PEM, PKCS12 = "application/x-pem-file", "application/x-pkcs12"
 
@@ -25,18 +25,19 @@ IN_PROGRESS, COMPLETED, CANCELLED = "inProgress", "completed", "cancelled"
 
 RENEWED_AT_PERCENT = 80
 AGAIN = timedelta(hours=1)
-"""How long after a renewal that failed it is tried again."""
+"""The delay before a failed renewal is retried."""
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How versions are made.
+    """The policy by which new versions of a certificate are created.
 
-    issuer: SELF, UNKNOWN, or a name: of `managed-issuers`, else of a role.
-    subject: RFC 4514.
-    hsm: whether the key is made in the hardware security module.
-    content_type: how the certificate is read with its key.
-    months: how long a version is valid.
-    renewed_days_before, renewed_at_percent: when the next one is made; 0 for not so, both 0 for never.
+    issuer: SELF, UNKNOWN, an issuer name in `managed-issuers`, or else the name of a role.
+    subject: a distinguished name (RFC 4514).
+    hsm: whether the key is generated in the HSM.
+    content_type: the format in which the certificate is returned with its key.
+    months: the validity period of a version.
+    renewed_days_before, renewed_at_percent: renewal triggers. 0 disables a trigger; if both are 0, there is no
+        automatic renewal.
     """
 
     issuer: str = SELF
@@ -59,9 +60,13 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """certificate, chain: DER; the chain is without the certificate itself. begins, ends: the certificate's.
-    exportable: False for a key that was to stay here once, whatever the policy says since. hsm: what names its key in
-    the hardware security module; b"" where that is stored."""
+    """A version of a managed certificate.
+
+    certificate, chain: DER. The chain excludes the certificate itself.
+    begins, ends: the certificate's notBefore and notAfter.
+    exportable: False if the key was ever non-exportable, regardless of the current policy.
+    hsm: the id of the key in the HSM, or b"" if the key is in storage.
+    """
 
     created: datetime
     certificate: bytes
@@ -76,7 +81,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Pending(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What was asked for last. request: DER of a signing request. hsm: of its key, as a version's."""
+    """The latest request to create a version. `request` is the CSR in DER, and `hsm` is as in `Version`."""
 
     status: str
     request: bytes
@@ -88,11 +93,15 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Managed(Record, frozen=True, kw_only=True, omit_defaults=True):
-    """id: names the records of its keys. longest_s: what the mount allowed when its policy was written. failed: why the
-    latest renewal was none, and again_at when it is tried again. protected: deleted under purge protection.
+    """A managed certificate with its policy and versions.
 
+    id: identifies the certificate in the storage paths of its keys.
     role: the role that the policy's author was authorized for; no other role signs. Empty if no role signs, and in
-    records written by 0.2.0, which ignores and drops this field (see `certifying.by_role`)."""
+        records written by 0.2.0, which ignores and drops this field (see `certifying.by_role`).
+    longest_s: the mount's maximum TTL when the policy was written.
+    failed, again_at: the error of the last failed renewal, and the time of the retry.
+    protected: whether the certificate was deleted under purge protection.
+    """
 
     id: str
     policy: Policy
@@ -108,24 +117,26 @@ class Managed(Record, frozen=True, kw_only=True, omit_defaults=True):
     protected: bool = False
 
     def with_version(self, version: Version) -> Managed:
-        """A newer version."""
+        """Return a copy with `version` added as the latest version."""
         number = self.latest + 1
         return msgspec.structs.replace(
             self, latest=number, versions={**self.versions, number: version}, failed="", again_at=None
         )
 
     def with_policy(self, policy: Policy) -> Managed:
-        """Another policy. Keys that were to stay here stay."""
+        """Return a copy with a new policy. Non-exportable keys remain non-exportable."""
         changed = msgspec.structs.replace(self, policy=policy, failed="", again_at=None)
         if self.policy.exportable:
             return changed
-        versions = {number: msgspec.structs.replace(one, exportable=False) for number, one in self.versions.items()}
+        versions = {
+            number: msgspec.structs.replace(version, exportable=False) for number, version in self.versions.items()
+        }
         pending = self.pending and msgspec.structs.replace(self.pending, exportable=False)
         return msgspec.structs.replace(changed, versions=versions, pending=pending)
 
     @property
     def due(self) -> datetime | None:
-        """When it is to be renewed by itself, or purged; None for never."""
+        """The time of the next automatic renewal or of the purge, or None if neither is scheduled."""
         if self.purged is not None:
             return self.purged
         current, policy = self.versions.get(self.latest), self.policy
@@ -141,7 +152,7 @@ class Managed(Record, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Person(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody who cares for certificates."""
+    """A contact for managed certificates."""
 
     email: str = ""
     name: str = ""
@@ -149,13 +160,13 @@ class Person(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Contacts(Record, frozen=True, kw_only=True):
-    """Who cares for the mount's certificates."""
+    """The contacts for the mount's managed certificates."""
 
     people: tuple[Person, ...] = ()
 
 
 class NamedIssuer(Record, frozen=True, kw_only=True):
-    """role: the mount's role that signs. provider, organization: notes of its owner's."""
+    """An issuer name. `role` is the role that signs. `provider` and `organization` are informational."""
 
     role: str
     provider: str = ""
@@ -166,7 +177,7 @@ class NamedIssuer(Record, frozen=True, kw_only=True):
 
 
 def months_after(moment: datetime, months: int) -> datetime:
-    """The same day, so many months later; the last of the month where that has none."""
+    """Add calendar months to a time, clamping the day to the end of the month."""
     year, month = divmod(moment.month - 1 + months, 12)
     year, month = moment.year + year, month + 1
     return moment.replace(year=year, month=month, day=min(moment.day, calendar.monthrange(year, month)[1]))

@@ -1,4 +1,4 @@
-"""The paths of certificates that the mount keeps."""
+"""The API paths of managed certificates."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _ISSUER = {"name": "The issuer name that certificate policies use."}
 
 
 def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
-    """All of them. hsm: where keys may be that never leave it."""
+    """Return all paths under managed/. `hsm` holds the keys of policies with hsm=true."""
     return (
         RULES_PATH,
         _path(

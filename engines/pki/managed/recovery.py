@@ -1,4 +1,4 @@
-"""Deleting certificates so that they can be brought back, and backups of single ones."""
+"""Soft deletion, recovery, purging, backup and restore of managed certificates."""
 
 from __future__ import annotations
 
@@ -39,25 +39,25 @@ class _Backup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:
-    """Delete a certificate so that it can be brought back."""
-    name, before, held = ctx.fields["name"], await store.load(ctx, view), await rules(view)
+    """Soft-delete a certificate."""
+    name, before, retention = ctx.fields["name"], await store.load(ctx, view), await rules(view)
     if not before.versions:
         raise FailedPrecondition("the certificate has no version yet: delete its pending request instead")
     deleted = msgspec.structs.replace(
-        before, deleted=ctx.now, purged=held.purged(ctx.now), protected=held.purge_protection
+        before, deleted=ctx.now, purged=retention.purged(ctx.now), protected=retention.purge_protection
     )
     store.save(view, name, before, deleted)
-    return Response(data=shown(name, deleted, deleted.latest, held))
+    return Response(data=shown(name, deleted, deleted.latest, retention))
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
-    """A deleted certificate."""
+    """Return a soft-deleted certificate."""
     deleted = await _load(ctx, view)
     return Response(data=shown(ctx.fields["name"], deleted, deleted.latest, await rules(view)))
 
 
 async def recover(ctx: HandlerContext, view: StorageView) -> Response:
-    """Bring one back."""
+    """Recover a soft-deleted certificate."""
     name, before = ctx.fields["name"], await _load(ctx, view)
     managed = msgspec.structs.replace(before, deleted=None, purged=None, protected=False)
     store.save(view, name, before, managed)
@@ -65,7 +65,7 @@ async def recover(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def purge(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove one for good."""
+    """Permanently delete a soft-deleted certificate, unless it is under purge protection."""
     deleted = await _load(ctx, view)
     if deleted.protected:
         raise FailedPrecondition(
@@ -76,40 +76,40 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
-    """A certificate with all its versions and keys, sealed."""
+    """Return an encrypted backup of a certificate with all its versions and keys."""
     name, managed = ctx.fields["name"], await store.load(ctx, view)
-    kept = {number: await store.key_of(view, managed, number) for number in managed.versions}
+    private_keys = {number: await store.key_of(view, managed, number) for number in managed.versions}
     content = msgspec.msgpack.encode(
-        _Backup(name=name, managed=msgspec.structs.replace(managed, pending=None), keys=kept)
+        _Backup(name=name, managed=msgspec.structs.replace(managed, pending=None), keys=private_keys)
     )
     backup = await encrypt_backup(ctx, view, _SEALED_UNDER, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make one anew, under its name and with the ids of its versions."""
+    """Restore a certificate from a backup, with its original name and version ids."""
     content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
     try:
-        found = msgspec.msgpack.decode(content, type=_Backup)
+        backup = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
         raise InvalidArgument(
             "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
         ) from None
-    await check_may_create(ctx, f"managed/certificates/{found.name}")
-    there = await store.find(view, found.name)
-    if there is not None:
+    await check_may_create(ctx, f"managed/certificates/{backup.name}")
+    existing = await store.find(view, backup.name)
+    if existing is not None:
         raise AlreadyExists(
             "a certificate with this name already exists: delete and purge it first",
-            details=store.DELETED if there.deleted else None,
+            details=store.DELETED if existing.deleted else None,
         )
-    for number, private in found.keys.items():
-        store.save_key(view, found.managed, number, private, found.managed.policy.key_type)
-    store.save(view, found.name, None, found.managed)
-    return Response(data=shown(found.name, found.managed, found.managed.latest, await rules(view)))
+    for number, private in backup.keys.items():
+        store.save_key(view, backup.managed, number, private, backup.managed.policy.key_type)
+    store.save(view, backup.name, None, backup.managed)
+    return Response(data=shown(backup.name, backup.managed, backup.managed.latest, await rules(view)))
 
 
 async def _load(ctx: HandlerContext, view: StorageView) -> Managed:
-    found = await store.find(view, ctx.fields["name"])
-    if found is None or found.deleted is None:
+    managed = await store.find(view, ctx.fields["name"])
+    if managed is None or managed.deleted is None:
         raise NotFound("no deleted certificate with this name exists")
-    return found
+    return managed

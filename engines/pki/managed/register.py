@@ -1,4 +1,4 @@
-"""Who cares for the certificates that a mount keeps, and which names their policies have for roles."""
+"""The managed/contacts and managed/issuers endpoints. An issuer name maps a name used in policies to a role."""
 
 from __future__ import annotations
 
@@ -22,42 +22,42 @@ CONTACTS = {"contacts": Objects("The complete list of contacts.", members=PERSON
 
 
 async def read_contacts(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    """Who cares for the certificates."""
-    found = await records.find(view, _CONTACTS, Contacts)
-    if found is None:
+    """Return the contacts for managed certificates."""
+    contacts = await records.find(view, _CONTACTS, Contacts)
+    if contacts is None:
         raise NotFound("no contacts are configured")
-    return Response(data={"contacts": [msgspec.to_builtins(person) for person in found.people]})
+    return Response(data={"contacts": [msgspec.to_builtins(person) for person in contacts.people]})
 
 
 async def write_contacts(ctx: HandlerContext, view: StorageView) -> Response:
-    """Name others in their place."""
-    people = tuple(Person(**one) for one in ctx.data["contacts"])
+    """Replace the contacts."""
+    people = tuple(Person(**contact) for contact in ctx.data["contacts"])
     records.save(view, _CONTACTS, Contacts(people=people))
     return await read_contacts(ctx, view)
 
 
 async def delete_contacts(ctx: HandlerContext, view: StorageView) -> Response:
-    """Name nobody."""
+    """Delete the contacts and return them."""
     before = await read_contacts(ctx, view)
     view.delete(_CONTACTS)
     return before
 
 
 async def issuers(ctx: HandlerContext, view: StorageView) -> Response:
-    """The names that policies may have for issuers."""
+    """List the issuer names and their settings."""
     names, warnings = await names_in(ctx, view, _ISSUERS)
-    found = {name: await records.find(view, f"{_ISSUERS}/{name}", NamedIssuer) async for name in paced(names)}
-    info = {name: _shown(name, one) for name, one in found.items() if one is not None}
+    by_name = {name: await records.find(view, f"{_ISSUERS}/{name}", NamedIssuer) async for name in paced(names)}
+    info = {name: _shown(name, issuer) for name, issuer in by_name.items() if issuer is not None}
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
 
 async def read_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """One of them."""
+    """Return the settings of an issuer name."""
     return Response(data=_shown(ctx.fields["name"], await _load(ctx, view)))
 
 
 async def write_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make or change one. Whoever does must be allowed to issue by its role."""
+    """Create or update an issuer name. The caller must be allowed to issue with its role."""
     name, data = ctx.fields["name"], ctx.data
     before = await records.find(view, f"{_ISSUERS}/{name}", NamedIssuer)
     role = data["role"] or (before.role if before else name)
@@ -75,20 +75,20 @@ async def write_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def delete_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove one. Certificates whose policy names it are renewed only if their authorized role has the same name."""
+    """Delete an issuer name. Certificates that use it are renewed only if their authorized role has the same name."""
     before = await _load(ctx, view)
     view.delete(f"{_ISSUERS}/{ctx.fields['name']}")
     return Response(data=_shown(ctx.fields["name"], before))
 
 
 async def _load(ctx: HandlerContext, view: StorageView) -> NamedIssuer:
-    found = await records.find(view, f"{_ISSUERS}/{ctx.fields['name']}", NamedIssuer)
-    if found is None:
+    issuer = await records.find(view, f"{_ISSUERS}/{ctx.fields['name']}", NamedIssuer)
+    if issuer is None:
         raise NotFound("no issuer with this name exists")
-    return found
+    return issuer
 
 
 def _shown(name: str, issuer: NamedIssuer) -> dict[str, Any]:
     times = {"created_time": rfc3339(issuer.created), "updated_time": rfc3339(issuer.updated)}
-    members = ("role", "provider", "organization", "enabled")
-    return {"name": name, **{member: getattr(issuer, member) for member in members}, **times}
+    attributes = ("role", "provider", "organization", "enabled")
+    return {"name": name, **{attribute: getattr(issuer, attribute) for attribute in attributes}, **times}

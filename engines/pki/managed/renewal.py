@@ -1,4 +1,4 @@
-"""Renewing certificates before their end, and purging deleted ones after their time."""
+"""The periodic task that renews managed certificates before they expire, and purges soft-deleted certificates."""
 
 from __future__ import annotations
 
@@ -18,8 +18,10 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 async def piece(hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, view: StorageView) -> bool:
-    """Do what is due next: one certificate, so that what else is written seldom meets it. See Periodic, and for
-    `planned` `hsm_keys.renewed`."""
+    """Renew or purge one certificate that is due, and return whether there was one.
+
+    Handling one certificate per transaction keeps write conflicts rare. `hsm_keys.renewed` describes `planned`.
+    """
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
     for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
         async for name in scan(view, f"{store.DUE}/{hour}"):

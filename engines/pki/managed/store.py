@@ -1,4 +1,4 @@
-"""Finding and storing certificates that the mount keeps; `model.py` says where they stand."""
+"""Loading and saving of managed certificates. `model.py` describes the storage layout."""
 
 from __future__ import annotations
 
@@ -17,53 +17,53 @@ FOLDER, KEYS, DUE = "managed", "managed-keys", "managed-due"
 
 DELETED = {"kind": "certificate_deleted"}
 DISABLED = {"kind": "version_disabled"}
-"""The details of refusals, by which a gateway knows them."""
+"""Error details by which a gateway identifies these errors."""
 
 
 async def find(view: StorageView, name: str) -> Managed | None:
-    """A certificate, deleted or not."""
+    """Return a certificate, even if it is soft-deleted, or None."""
     return await records.find(view, f"{FOLDER}/{name}", Managed)
 
 
 async def load(ctx: HandlerContext, view: StorageView) -> Managed:
-    """The certificate that a request is about. Raises NotFound, for a deleted one as well."""
-    found = await find(view, ctx.fields["name"])
-    if found is None or found.deleted is not None or not (found.versions or found.pending):
-        raise NotFound("no certificate with this name exists", details=DELETED if found and found.deleted else None)
-    return found
+    """Return the certificate in the request's path. Raise NotFound if it is missing or soft-deleted."""
+    managed = await find(view, ctx.fields["name"])
+    if managed is None or managed.deleted is not None or not (managed.versions or managed.pending):
+        raise NotFound("no certificate with this name exists", details=DELETED if managed and managed.deleted else None)
+    return managed
 
 
 async def load_to_make(ctx: HandlerContext, view: StorageView) -> Managed | None:
-    """The one of a name under which something is to be made. Raises AlreadyExists for a deleted one."""
-    found = await find(view, ctx.fields["name"])
-    if found is not None and found.deleted is not None:
+    """Return the certificate to add a version to, or None. Raise AlreadyExists if it is soft-deleted."""
+    managed = await find(view, ctx.fields["name"])
+    if managed is not None and managed.deleted is not None:
         raise AlreadyExists("a deleted certificate has this name: recover it or purge it", details=DELETED)
-    return found
+    return managed
 
 
 def save(view: StorageView, name: str, before: Managed | None, after: Managed) -> None:
-    """Keep a certificate as it is after a change."""
+    """Store a changed certificate, and reschedule its renewal or purge."""
     records.save(view, f"{FOLDER}/{name}", after)
     _schedule(view, name, before, after)
 
 
 def save_key(view: StorageView, managed: Managed, number: int, private: bytes, kind: str) -> None:
-    """Keep the key of a version, or of a pending one."""
+    """Store the private key of a version. Number 0 is the pending version."""
     records.save(view, f"{KEYS}/{managed.id}/{number}", Key(private=private, type=kind))
 
 
 async def key_of(view: StorageView, managed: Managed, number: int) -> bytes:
-    """The key of a version, PKCS #8. Raises NotFound, and FailedPrecondition for one in the HSM."""
+    """Return a version's PKCS #8 key. Raise NotFound if it is missing, or FailedPrecondition if it is in the HSM."""
     if number in managed.versions and managed.versions[number].hsm:
         raise FailedPrecondition("the certificate's key is in the HSM and cannot be exported")
-    found = await records.find(view, f"{KEYS}/{managed.id}/{number}", Key)
-    if found is None:
+    key = await records.find(view, f"{KEYS}/{managed.id}/{number}", Key)
+    if key is None:
         raise NotFound("the certificate's private key is not stored in this mount")
-    return found.private
+    return key.private
 
 
 def with_policy(ctx: HandlerContext, before: Managed | None, policy: Policy, role: str = "") -> Managed:
-    """A certificate that has this policy from now on, or a new one. role: see `Managed`."""
+    """Return `before` with a new policy and authorized role, or a new certificate if `before` is None."""
     longest_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
     if before is None:
         return Managed(id=ctx.random_bytes(16).hex(), policy=policy, role=role, longest_s=longest_s)
@@ -71,26 +71,26 @@ def with_policy(ctx: HandlerContext, before: Managed | None, policy: Policy, rol
 
 
 def shown_pending(name: str, pending: Pending) -> dict[str, str]:
-    """What was asked for last, as answers have it."""
+    """Return the response fields of a pending request."""
     csr = forms.pem(pending.request, "CERTIFICATE REQUEST")
     return {"name": name, "status": pending.status, "csr": csr, "issuer": pending.issuer}
 
 
 def leave_pending(view: StorageView, managed: Managed) -> None:
-    """Have the key of a request destroyed in the HSM that comes to nothing."""
-    which = managed.pending.hsm if managed.pending else b""
-    if which and all(version.hsm != which for version in managed.versions.values()):
-        mark_for_destruction(view, f"{label_of(managed.id)}:{which.hex()}")
+    """Schedule the HSM key of an abandoned pending request for destruction, unless a version uses it."""
+    key_id = managed.pending.hsm if managed.pending else b""
+    if key_id and all(version.hsm != key_id for version in managed.versions.values()):
+        mark_for_destruction(view, f"{label_of(managed.id)}:{key_id.hex()}")
 
 
 def drop_pending(view: StorageView, managed: Managed) -> Managed:
-    """Without what is pending."""
+    """Delete the stored pending key, and return the certificate without its pending request."""
     view.delete(f"{KEYS}/{managed.id}/0")
     return msgspec.structs.replace(managed, pending=None)
 
 
 def remove(view: StorageView, name: str, managed: Managed) -> None:
-    """Remove a certificate with its keys."""
+    """Permanently delete a certificate and its keys."""
     view.delete(f"{FOLDER}/{name}")
     for number in (0, *managed.versions):
         view.delete(f"{KEYS}/{managed.id}/{number}")
@@ -100,15 +100,15 @@ def remove(view: StorageView, name: str, managed: Managed) -> None:
 
 
 def hour_of(moment: datetime) -> int:
-    """The hour that a moment is in, counted from 1970."""
+    """Return the number of whole hours since the Unix epoch."""
     return int(moment.timestamp()) // 3600
 
 
 def _schedule(view: StorageView, name: str, before: Managed | None, after: Managed | None) -> None:
-    was, will_be = (one and one.due and hour_of(one.due) for one in (before, after))
-    if was == will_be:
+    old_hour, new_hour = (managed and managed.due and hour_of(managed.due) for managed in (before, after))
+    if old_hour == new_hour:
         return
-    if was:
-        view.delete(f"{DUE}/{was}/{name}")
-    if will_be:
-        view.put(f"{DUE}/{will_be}/{name}", b"")
+    if old_hour:
+        view.delete(f"{DUE}/{old_hour}/{name}")
+    if new_hour:
+        view.put(f"{DUE}/{new_hour}/{name}", b"")
