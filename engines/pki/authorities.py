@@ -35,19 +35,33 @@ _LIMITS: Mapping[str, Field] = {
     "not_before_duration": Duration("How far to backdate the certificate's notBefore.", default=30),
 }
 REQUEST: Mapping[str, Field] = {
-    **names.MEMBERS, **SUBJECT, **_KEY, **FORMAT,
+    **names.MEMBERS,
+    **SUBJECT,
+    **_KEY,
+    **FORMAT,
     "add_basic_constraints": flag("Add a basic constraints extension with CA:true to the CSR."),
-}  # fmt: skip
+}
 ROOT: Mapping[str, Field] = {
-    **names.MEMBERS, **SUBJECT, **_KEY, **FORMAT, **VALID, **_LIMITS,
+    **names.MEMBERS,
+    **SUBJECT,
+    **_KEY,
+    **FORMAT,
+    **VALID,
+    **_LIMITS,
     "issuer_name": Text("The name of the new issuer."),
-}  # fmt: skip
+}
 INTERMEDIATE: Mapping[str, Field] = {
-    "csr": CSR, "issuer_ref": ISSUER, **names.MEMBERS, **SUBJECT, **FORMAT, **VALID, **_LIMITS,
+    "csr": CSR,
+    "issuer_ref": ISSUER,
+    **names.MEMBERS,
+    **SUBJECT,
+    **FORMAT,
+    **VALID,
+    **_LIMITS,
     "use_csr_values": Boolean("Take the subject and the alternative names from the CSR.", default=False),
     "signature_bits": _KEY["signature_bits"],
     "use_pss": _KEY["use_pss"],
-}  # fmt: skip
+}
 
 
 async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
@@ -56,11 +70,16 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     key_id, private = await _key(ctx, view)
     now, warnings = int(ctx.now.timestamp()), [] if data["common_name"] else ["the certificate has no common name"]
     plan = Plan(
-        public=keys.public_of(private), subject=_subject(data), names=_names(data), authority=True,
-        serial=records.new_serial(ctx), path_length=_path_length(data),
-        not_before=now - data["not_before_duration"], not_after=_ends(ctx, warnings),
+        public=keys.public_of(private),
+        subject=_subject(data),
+        names=_names(data),
+        authority=True,
+        serial=records.new_serial(ctx),
+        path_length=_path_length(data),
+        not_before=now - data["not_before_duration"],
+        not_after=_ends(ctx, warnings),
         permitted_dns=data["permitted_dns_domains"],
-    )  # fmt: skip
+    )
     certificate = await ctx.compute(certificates.sign, plan, _authority(data, private))
     issuer_id = await issuers.add(ctx, view, certificate, key_id, data["issuer_name"])
     issuer = (await records.issuer_of(view, issuer_id))[1]
@@ -121,16 +140,24 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     if not (subject.common_name or subject.organization or data["use_csr_values"]):
         raise InvalidArgument("common_name is missing: a CA needs a name", field="common_name")
     plan = Plan(
-        public=keys.public_der(public), authority=True, serial=records.new_serial(ctx),
+        public=keys.public_der(public),
+        authority=True,
+        serial=records.new_serial(ctx),
         request=forms.request_der(request) if data["use_csr_values"] else b"",
-        subject=subject, names=names.of_request(request) if data["use_csr_values"] else _names(data),
-        path_length=_path_length(data, ca_cert), not_before=int(ctx.now.timestamp()) - data["not_before_duration"],
-        not_after=not_after, permitted_dns=data["permitted_dns_domains"], urls=await urls_of(view, issuer_id, issuer),
-    )  # fmt: skip
+        subject=subject,
+        names=names.of_request(request) if data["use_csr_values"] else _names(data),
+        path_length=_path_length(data, ca_cert),
+        not_before=int(ctx.now.timestamp()) - data["not_before_duration"],
+        not_after=not_after,
+        permitted_dns=data["permitted_dns_domains"],
+        urls=await urls_of(view, issuer_id, issuer),
+    )
     authority = Authority(
-        certificate=issuer.certificate, private=await records.private_of(view, issuer),
-        signature_bits=_bits(data), pss=data["use_pss"],
-    )  # fmt: skip
+        certificate=issuer.certificate,
+        private=await records.private_of(view, issuer),
+        signature_bits=_bits(data),
+        pss=data["use_pss"],
+    )
     certificate = await ctx.compute(certificates.sign, plan, authority)
     _keep(view, plan, certificate, issuer_id, issuer)
     body = written(data, certificate, issuer, None)
@@ -182,9 +209,11 @@ def _bits(data: Mapping[str, Any]) -> int:
 
 def _subject(data: Mapping[str, Any]) -> Subject:
     return Subject(
-        common_name=data["common_name"], serial_number=data["serial_number"], user_ids=data["user_ids"],
+        common_name=data["common_name"],
+        serial_number=data["serial_number"],
+        user_ids=data["user_ids"],
         **{name: data[name] for name in SUBJECT},
-    )  # fmt: skip
+    )
 
 
 def _names(data: Mapping[str, Any]) -> Names:

@@ -35,18 +35,30 @@ _DIGESTS: dict[int, type[Digest]] = {256: hashes.SHA256, 384: hashes.SHA384, 512
 SIGNATURE_BITS = (0, *_DIGESTS)
 
 _USAGES = {
-    "digitalsignature": "digital_signature", "contentcommitment": "content_commitment",
-    "keyencipherment": "key_encipherment", "dataencipherment": "data_encipherment",
-    "keyagreement": "key_agreement", "certsign": "key_cert_sign", "crlsign": "crl_sign",
-    "encipheronly": "encipher_only", "decipheronly": "decipher_only",
-}  # fmt: skip
+    "digitalsignature": "digital_signature",
+    "contentcommitment": "content_commitment",
+    "keyencipherment": "key_encipherment",
+    "dataencipherment": "data_encipherment",
+    "keyagreement": "key_agreement",
+    "certsign": "key_cert_sign",
+    "crlsign": "crl_sign",
+    "encipheronly": "encipher_only",
+    "decipheronly": "decipher_only",
+}
 _PURPOSES = {
-    "any": "2.5.29.37.0", "serverauth": "1.3.6.1.5.5.7.3.1", "clientauth": "1.3.6.1.5.5.7.3.2",
-    "codesigning": "1.3.6.1.5.5.7.3.3", "emailprotection": "1.3.6.1.5.5.7.3.4", "ipsecendsystem": "1.3.6.1.5.5.7.3.5",
-    "ipsectunnel": "1.3.6.1.5.5.7.3.6", "ipsecuser": "1.3.6.1.5.5.7.3.7", "timestamping": "1.3.6.1.5.5.7.3.8",
-    "ocspsigning": "1.3.6.1.5.5.7.3.9", "microsoftservergatedcrypto": "1.3.6.1.4.1.311.10.3.3",
+    "any": "2.5.29.37.0",
+    "serverauth": "1.3.6.1.5.5.7.3.1",
+    "clientauth": "1.3.6.1.5.5.7.3.2",
+    "codesigning": "1.3.6.1.5.5.7.3.3",
+    "emailprotection": "1.3.6.1.5.5.7.3.4",
+    "ipsecendsystem": "1.3.6.1.5.5.7.3.5",
+    "ipsectunnel": "1.3.6.1.5.5.7.3.6",
+    "ipsecuser": "1.3.6.1.5.5.7.3.7",
+    "timestamping": "1.3.6.1.5.5.7.3.8",
+    "ocspsigning": "1.3.6.1.5.5.7.3.9",
+    "microsoftservergatedcrypto": "1.3.6.1.4.1.311.10.3.3",
     "netscapeservergatedcrypto": "2.16.840.1.113730.4.1",
-}  # fmt: skip
+}
 
 
 class Subject(msgspec.Struct, frozen=True, kw_only=True):
@@ -256,8 +268,10 @@ def authority_id(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
 
 def _places(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
     """Yield the AIA, CRL distribution points and freshest CRL extensions."""
-    kinds = ((x509.oid.AuthorityInformationAccessOID.OCSP, urls.ocsp_servers),
-             (x509.oid.AuthorityInformationAccessOID.CA_ISSUERS, urls.issuing_certificates))  # fmt: skip
+    kinds = (
+        (x509.oid.AuthorityInformationAccessOID.OCSP, urls.ocsp_servers),
+        (x509.oid.AuthorityInformationAccessOID.CA_ISSUERS, urls.issuing_certificates),
+    )
     access = [
         x509.AccessDescription(kind, x509.UniformResourceIdentifier(url))
         for kind, locations in kinds

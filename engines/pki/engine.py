@@ -54,8 +54,13 @@ class PkiEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         return (
-            *_PUBLIC, *_CERTIFICATES, *managed_paths(self._hsm), *_AUTHORITIES, *_SETTINGS, *acme.paths(),
-        )  # fmt: skip
+            *_PUBLIC,
+            *_CERTIFICATES,
+            *managed_paths(self._hsm),
+            *_AUTHORITIES,
+            *_SETTINGS,
+            *acme.paths(),
+        )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Revoke the certificate of a lease that has expired or was revoked."""

@@ -31,10 +31,16 @@ SIGN_VERBATIM: Mapping[str, Field] = {
 }
 
 _OWN = {  # extensions that are never copied from a CSR
-    x509.BasicConstraints.oid, x509.KeyUsage.oid, x509.ExtendedKeyUsage.oid, x509.SubjectKeyIdentifier.oid,
-    x509.AuthorityKeyIdentifier.oid, x509.AuthorityInformationAccess.oid, x509.CRLDistributionPoints.oid,
-    x509.FreshestCRL.oid, x509.NameConstraints.oid,
-}  # fmt: skip
+    x509.BasicConstraints.oid,
+    x509.KeyUsage.oid,
+    x509.ExtendedKeyUsage.oid,
+    x509.SubjectKeyIdentifier.oid,
+    x509.AuthorityKeyIdentifier.oid,
+    x509.AuthorityInformationAccess.oid,
+    x509.CRLDistributionPoints.oid,
+    x509.FreshestCRL.oid,
+    x509.NameConstraints.oid,
+}
 
 
 class _Roles(Folder[Role]):

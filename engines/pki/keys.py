@@ -24,8 +24,11 @@ BITS = {"rsa": (2048, 3072, 4096, 8192), "ec": (256, 224, 384, 521), "ed25519": 
 """The supported sizes of each key type. The first is the default."""
 
 _CURVES: dict[int, type[ec.EllipticCurve]] = {
-    224: ec.SECP224R1, 256: ec.SECP256R1, 384: ec.SECP384R1, 521: ec.SECP521R1,
-}  # fmt: skip
+    224: ec.SECP224R1,
+    256: ec.SECP256R1,
+    384: ec.SECP384R1,
+    521: ec.SECP521R1,
+}
 
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 

@@ -72,12 +72,18 @@ def _answer(asked: bytes, issuer: bytes, private: bytes, revoked: int, now: int,
     builder = (
         ocsp.OCSPResponseBuilder()
         .add_response_by_hash(
-            request.issuer_name_hash, request.issuer_key_hash, request.serial_number, request.hash_algorithm,
+            request.issuer_name_hash,
+            request.issuer_key_hash,
+            request.serial_number,
+            request.hash_algorithm,
             ocsp.OCSPCertStatus.REVOKED if revoked else ocsp.OCSPCertStatus.GOOD,
-            _time(now), _time(ends), _time(revoked) if revoked else None, None,
+            _time(now),
+            _time(ends),
+            _time(revoked) if revoked else None,
+            None,
         )
         .responder_id(ocsp.OCSPResponderEncoding.HASH, ca_cert)
-    )  # fmt: skip
+    )
     for extension in request.extensions:
         if extension.oid == x509.OCSPNonce.oid:
             builder = builder.add_extension(extension.value, critical=False)

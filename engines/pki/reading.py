@@ -18,8 +18,11 @@ from holdfast.engines.pki.signing import authority_key_id
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 DER, PEM, CRL_DER, CRL_PEM = (
-    "application/pkix-cert", "application/pem-certificate-chain", "application/pkix-crl", "application/x-pem-file",
-)  # fmt: skip
+    "application/pkix-cert",
+    "application/pem-certificate-chain",
+    "application/pkix-crl",
+    "application/x-pem-file",
+)
 
 _CRL = "X509 CRL"
 

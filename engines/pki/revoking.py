@@ -166,9 +166,15 @@ async def crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) ->
             if delta:
                 entries = tuple(item for item in entries if item[1] >= base - LATE_S)
             der = await ctx.compute(
-                _list, entries, this_update, this_update + settings.expiry_s, this_update << 32 | summary.count,
-                base << 32 if delta else -1, issuer.certificate, await records.private_of(view, issuer),
-            )  # fmt: skip
+                _list,
+                entries,
+                this_update,
+                this_update + settings.expiry_s,
+                this_update << 32 | summary.count,
+                base << 32 if delta else -1,
+                issuer.certificate,
+                await records.private_of(view, issuer),
+            )
             for old in [item for item in lists.made if item[0] == delta and item[-1] == issuer.certificate]:
                 del lists.made[old]
             lists.made[key] = der
@@ -253,9 +259,11 @@ async def _signed_here(view: StorageView, certificate: x509.Certificate) -> Cert
             if issuer is not None and issuer.key_id:
                 certificate.verify_directly_issued_by(x509.load_der_x509_certificate(issuer.certificate))
                 return Certificate(
-                    certificate=certificate.public_bytes(Encoding.DER), issuer_id=issuer_id,
-                    authority=issuer.authority, expires=int(certificate.not_valid_after_utc.timestamp()),
-                )  # fmt: skip
+                    certificate=certificate.public_bytes(Encoding.DER),
+                    issuer_id=issuer_id,
+                    authority=issuer.authority,
+                    expires=int(certificate.not_valid_after_utc.timestamp()),
+                )
         except (ValueError, TypeError, InvalidSignature):
             continue
     return None

@@ -147,10 +147,19 @@ class Role(Record, frozen=True, kw_only=True):
 
 
 VERBATIM = Role(
-    allow_any_name=True, enforce_hostnames=False, key_type=ANY_KEY, require_cn=False, allowed_uri_sans=("*",),
-    allowed_other_sans=("*",), allowed_serial_numbers=("*",), allowed_user_ids=("*",), cn_validations=("disabled",),
-    server_flag=False, client_flag=False, key_usage=("DigitalSignature", "KeyAgreement", "KeyEncipherment"),
-)  # fmt: skip
+    allow_any_name=True,
+    enforce_hostnames=False,
+    key_type=ANY_KEY,
+    require_cn=False,
+    allowed_uri_sans=("*",),
+    allowed_other_sans=("*",),
+    allowed_serial_numbers=("*",),
+    allowed_user_ids=("*",),
+    cn_validations=("disabled",),
+    server_flag=False,
+    client_flag=False,
+    key_usage=("DigitalSignature", "KeyAgreement", "KeyEncipherment"),
+)
 """The permissive role that sign-verbatim uses."""
 
 
@@ -170,8 +179,10 @@ def made(data: Mapping[str, Any]) -> Role:
 def shown(role: Role) -> dict[str, Any]:
     """Return a role in Vault's response format."""
     values = {name: getattr(role, name) for name in MEMBERS}
-    return {name: list(value) if isinstance(value, Sequence) and not isinstance(value, str) else value
-            for name, value in values.items()}  # fmt: skip
+    return {
+        name: list(value) if isinstance(value, Sequence) and not isinstance(value, str) else value
+        for name, value in values.items()
+    }
 
 
 CHANGES: Mapping[str, Field] = {name: dataclasses.replace(member, default=None) for name, member in MEMBERS.items()}

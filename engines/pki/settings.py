@@ -35,10 +35,15 @@ CLUSTER: Mapping[str, Field] = {
     "aia_path": Text("The mount's URL without TLS, for clients that fetch issuers and CRLs.", default=None),
 }
 _CRL = {
-    "expiry": "expiry_s", "disable": "disabled", "ocsp_disable": "ocsp_disabled", "ocsp_expiry": "ocsp_expiry_s",
-    "auto_rebuild": "auto_rebuild", "auto_rebuild_grace_period": "grace_s", "enable_delta": "delta",
+    "expiry": "expiry_s",
+    "disable": "disabled",
+    "ocsp_disable": "ocsp_disabled",
+    "ocsp_expiry": "ocsp_expiry_s",
+    "auto_rebuild": "auto_rebuild",
+    "auto_rebuild_grace_period": "grace_s",
+    "enable_delta": "delta",
     "delta_rebuild_interval": "delta_s",
-}  # fmt: skip
+}
 
 
 async def read_urls(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001

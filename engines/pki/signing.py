@@ -58,9 +58,11 @@ async def signed(
         urls=await urls_of(view, issuer_id, issuer),
     )
     authority = Authority(
-        certificate=issuer.certificate, private=await records.private_of(view, issuer),
-        signature_bits=role.signature_bits, pss=role.use_pss,
-    )  # fmt: skip
+        certificate=issuer.certificate,
+        private=await records.private_of(view, issuer),
+        signature_bits=role.signature_bits,
+        pss=role.use_pss,
+    )
     certificate = await ctx.compute(sign, plan, authority)
     if not role.no_store:
         record = Certificate(
@@ -134,15 +136,17 @@ async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
     if not urls.templating:
         return urls
     variables = {
-        "{{issuer_id}}": issuer_id, "{{cluster_path}}": settings.path, "{{cluster_aia_path}}": settings.aia_path,
-    }  # fmt: skip
+        "{{issuer_id}}": issuer_id,
+        "{{cluster_path}}": settings.path,
+        "{{cluster_aia_path}}": settings.aia_path,
+    }
     if not (settings.path and settings.aia_path) and any("{{cluster" in url for url in _places(urls)):
         raise InvalidArgument(
             "the URL templates use the mount's URL, which is not configured: write it to config/cluster"
         )
     return Urls(
         **{name: tuple(_filled(url, variables) for url in getattr(urls, name)) for name in URLS}, templating=True
-    )  # fmt: skip
+    )
 
 
 def _places(urls: Urls) -> list[str]:

@@ -37,10 +37,14 @@ AUTOMATIC: Mapping[str, Field] = {
     **{name: type(one)(one.help, default=None) for name, one in WHAT.items()},
 }
 _MEMBERS = {
-    "enabled": "enabled", "interval_duration": "interval_s", "tidy_cert_store": "certificates",
-    "tidy_revoked_certs": "revoked", "safety_buffer": "safety_s", "tidy_acme": "accounts",
+    "enabled": "enabled",
+    "interval_duration": "interval_s",
+    "tidy_cert_store": "certificates",
+    "tidy_revoked_certs": "revoked",
+    "safety_buffer": "safety_s",
+    "tidy_acme": "accounts",
     "acme_account_safety_buffer": "account_safety_s",
-}  # fmt: skip
+}
 
 
 class Tidying(Record, frozen=True, kw_only=True):
@@ -93,14 +97,19 @@ async def status(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: A
         return Response(data={"state": "Inactive"})
     return Response(
         data={
-            "state": "Finished" if latest.finished else "Running", "tidy_cert_store": latest.certificates,
-            "tidy_revoked_certs": latest.revoked, "safety_buffer": latest.safety_s,
-            "time_started": _time(latest.started), "time_finished": _time(latest.finished),
+            "state": "Finished" if latest.finished else "Running",
+            "tidy_cert_store": latest.certificates,
+            "tidy_revoked_certs": latest.revoked,
+            "safety_buffer": latest.safety_s,
+            "time_started": _time(latest.started),
+            "time_finished": _time(latest.finished),
             "cert_store_deleted_count": latest.removed,
-            "revoked_cert_deleted_count": latest.unlisted, "error": None, "tidy_acme": latest.accounts,
+            "revoked_cert_deleted_count": latest.unlisted,
+            "error": None,
+            "tidy_acme": latest.accounts,
             "acme_account_deleted_count": latest.accounts_removed,
         }
-    )  # fmt: skip
+    )
 
 
 async def read_automatic(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
@@ -176,10 +185,14 @@ _STAGES = {"certificates": _certificates, "revocations": _revocations, "accounts
 def _begun(what: AutoTidy, now: datetime) -> Tidying:
     wanted = {"certificates": what.certificates, "revocations": what.revoked, "accounts": what.accounts}
     return Tidying(
-        left=tuple(stage for stage, on in wanted.items() if on), certificates=what.certificates, revoked=what.revoked,
-        safety_s=what.safety_s, started=int(now.timestamp()), accounts=what.accounts,
+        left=tuple(stage for stage, on in wanted.items() if on),
+        certificates=what.certificates,
+        revoked=what.revoked,
+        safety_s=what.safety_s,
+        started=int(now.timestamp()),
+        accounts=what.accounts,
         account_safety_s=what.account_safety_s,
-    )  # fmt: skip
+    )
 
 
 def _time(unix_s: int) -> str | None:

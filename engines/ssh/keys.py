@@ -18,9 +18,14 @@ from holdfast.proto.errors import InvalidArgument
 
 _CURVES: dict[int, type[ec.EllipticCurve]] = {256: ec.SECP256R1, 384: ec.SECP384R1, 521: ec.SECP521R1}
 _TYPES = {
-    "rsa": ("rsa", 0), "ssh-rsa": ("rsa", 0), "ed25519": ("ed25519", 0), "ssh-ed25519": ("ed25519", 0),
-    "ec": ("ec", 0), "ecdsa": ("ec", 0), **{f"ecdsa-sha2-nistp{bits}": ("ec", bits) for bits in _CURVES},
-}  # fmt: skip
+    "rsa": ("rsa", 0),
+    "ssh-rsa": ("rsa", 0),
+    "ed25519": ("ed25519", 0),
+    "ssh-ed25519": ("ed25519", 0),
+    "ec": ("ec", 0),
+    "ecdsa": ("ec", 0),
+    **{f"ecdsa-sha2-nistp{bits}": ("ec", bits) for bits in _CURVES},
+}
 KEY_TYPES = tuple(_TYPES)
 RSA_BITS = (2048, 3072, 4096)
 ALGORITHMS = _SHA_256, _SHA_512 = "rsa-sha2-256", "rsa-sha2-512"

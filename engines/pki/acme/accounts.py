@@ -38,9 +38,13 @@ async def make(asked: Asked) -> Answer:
         raise Problem("accountDoesNotExist", "no account with this key exists in this directory")
     binding = await _bound(asked, payload.get("externalAccountBinding"))
     account = Account(
-        key=asked.key, directory=directory.name, contact=_contacts(payload.get("contact")), binding=binding,
-        agreed=bool(payload.get("termsOfServiceAgreed")), used=asked.now,
-    )  # fmt: skip
+        key=asked.key,
+        directory=directory.name,
+        contact=_contacts(payload.get("contact")),
+        binding=binding,
+        agreed=bool(payload.get("termsOfServiceAgreed")),
+        used=asked.now,
+    )
     account_id = asked.ctx.random_bytes(16).hex()
     if binding:
         asked.view.delete(f"acme/eab/{binding}")
@@ -113,9 +117,11 @@ async def change_key(asked: Asked) -> Answer:
 
 def _shown(asked: Asked, account_id: str, account: Account, status: int = 200) -> Answer:
     body = {
-        "status": account.status, "contact": list(account.contact), "termsOfServiceAgreed": account.agreed,
+        "status": account.status,
+        "contact": list(account.contact),
+        "termsOfServiceAgreed": account.agreed,
         "orders": asked.url("orders"),
-    }  # fmt: skip
+    }
     return Answer(body, status, headers=(("Location", asked.url("account", account_id)),))
 
 

@@ -119,9 +119,13 @@ async def _noted(view: StorageView, name: str, problem: Problem | None) -> None:
 def _challenge(authorization: Authorization, key: str, config: store.Config) -> Challenge:
     token = authorization.tokens[authorization.challenge]
     return Challenge(
-        kind=authorization.challenge, host=authorization.value, token=token,
-        answer=accounts.key_authorization(token, key), resolver=config.dns_resolver, allowed=config.allowed_addresses,
-    )  # fmt: skip
+        kind=authorization.challenge,
+        host=authorization.value,
+        token=token,
+        answer=accounts.key_authorization(token, key),
+        resolver=config.dns_resolver,
+        allowed=config.allowed_addresses,
+    )
 
 
 async def _own(asked: Asked) -> tuple[str, Authorization]:
@@ -135,9 +139,11 @@ async def _own(asked: Asked) -> tuple[str, Authorization]:
 def _shown(asked: Asked, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
     tried = authorization.challenge == kind
     body: dict[str, Any] = {
-        "type": kind, "url": asked.url("challenge", name, kind), "token": authorization.tokens[kind],
+        "type": kind,
+        "url": asked.url("challenge", name, kind),
+        "token": authorization.tokens[kind],
         "status": authorization.status if tried else store.PENDING,
-    }  # fmt: skip
+    }
     if tried and authorization.status == store.VALID:
         body["validated"] = _time(authorization.since)
     if tried and authorization.problem:

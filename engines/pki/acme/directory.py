@@ -116,9 +116,14 @@ async def _role(ctx: HandlerContext, view: StorageView, config: Config) -> Role:
     await _check_issuer(ctx, view, config, role)
     if not (name and config.allow_role_ext_key_usage):
         role = msgspec.structs.replace(
-            role, server_flag=True, client_flag=False, code_signing_flag=False, email_protection_flag=False,
-            ext_key_usage=(), ext_key_usage_oids=(),
-        )  # fmt: skip
+            role,
+            server_flag=True,
+            client_flag=False,
+            code_signing_flag=False,
+            email_protection_flag=False,
+            ext_key_usage=(),
+            ext_key_usage_oids=(),
+        )
     max_ttl = min(role.max_ttl or config.max_ttl, config.max_ttl)
     return msgspec.structs.replace(role, max_ttl=max_ttl, generate_lease=False, require_cn=False)
 
@@ -206,8 +211,13 @@ async def show(ctx: HandlerContext, view: StorageView) -> Response:
         directory = await directory_of(ctx, view)
     except Problem as problem:
         raise InvalidArgument(problem.detail) from None
-    endpoints = {"newNonce": "new-nonce", "newAccount": "new-account", "newOrder": "new-order",
-              "revokeCert": "revoke-cert", "keyChange": "key-change"}  # fmt: skip
+    endpoints = {
+        "newNonce": "new-nonce",
+        "newAccount": "new-account",
+        "newOrder": "new-order",
+        "revokeCert": "revoke-cert",
+        "keyChange": "key-change",
+    }
     body: dict[str, Any] = {name: f"{directory.url}/{path}" for name, path in endpoints.items()}
     body["meta"] = {"externalAccountRequired": directory.config.eab_policy != "not-required"}
     return Response(raw=RawBody(content_type="application/json", body=json.dumps(body).encode()))

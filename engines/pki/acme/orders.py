@@ -57,15 +57,23 @@ async def make(asked: Asked) -> Answer:
         wildcard = value.startswith("*.")
         challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS)
         authorization = Authorization(
-            account=asked.account_id, kind=kind, value=value.removeprefix("*."), wildcard=wildcard, expires=expires,
-            directory=asked.directory.name, tokens={challenge: jws.encoded(asked.ctx.random_bytes(32)) for challenge in challenges},
-        )  # fmt: skip
+            account=asked.account_id,
+            kind=kind,
+            value=value.removeprefix("*."),
+            wildcard=wildcard,
+            expires=expires,
+            directory=asked.directory.name,
+            tokens={challenge: jws.encoded(asked.ctx.random_bytes(32)) for challenge in challenges},
+        )
         authorizations.append(store.new_id(asked.ctx))
         records.save(asked.view, store.place("authz", authorizations[-1]), authorization)
     order = Order(
-        account=asked.account_id, identifiers=identifiers, authorizations=tuple(authorizations), expires=expires,
+        account=asked.account_id,
+        identifiers=identifiers,
+        authorizations=tuple(authorizations),
+        expires=expires,
         not_after=not_after,
-    )  # fmt: skip
+    )
     order_id = store.new_id(asked.ctx)
     records.save(asked.view, store.place("orders", order_id), order)
     asked.view.put(f"{folder}/{order_id}", b"1")
@@ -109,9 +117,10 @@ async def finalize(asked: Asked) -> Answer:
     }
     attributes = {name: getattr(role, name) for name in SUBJECT}
     plan = Plan(
-        public=keys.public_der(public), subject=Subject(common_name=subject, **attributes),
+        public=keys.public_der(public),
+        subject=Subject(common_name=subject, **attributes),
         names=Names(dns=by_kind["dns"], ips=by_kind["ip"]),
-    )  # fmt: skip
+    )
     ctx = msgspec.structs.replace(asked.ctx, data={"not_after": order.not_after})
     try:
         issued = (await signing.signed(ctx, asked.view, role, plan)).data or {}

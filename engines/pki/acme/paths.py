@@ -64,10 +64,14 @@ _MESSAGE: Mapping[str, Field] = {
     )
 }
 _CAPTURES = {
-    "issuer": "An issuer's id or name.", "role": "The name of the role.", "account": "The account's id.",
-    "order": "The order's id.", "authorization": "The authorization's id.", "challenge": "http-01 or dns-01.",
+    "issuer": "An issuer's id or name.",
+    "role": "The name of the role.",
+    "account": "The account's id.",
+    "order": "The order's id.",
+    "authorization": "The authorization's id.",
+    "challenge": "http-01 or dns-01.",
     "binding": "The id of the EAB key.",
-}  # fmt: skip
+}
 _DIRECTORIES = ("acme", "roles/{role}/acme", "issuer/{issuer}/acme", "issuer/{issuer}/roles/{role}/acme")
 
 _SIGNED = {

@@ -5,9 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 _STATUS = {
-    "externalAccountRequired": 401, "unauthorized": 401, "orderNotReady": 403, "rateLimited": 429,
+    "externalAccountRequired": 401,
+    "unauthorized": 401,
+    "orderNotReady": 403,
+    "rateLimited": 429,
     "serverInternal": 500,
-}  # fmt: skip
+}
 
 
 class Problem(Exception):

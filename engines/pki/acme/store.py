@@ -29,8 +29,13 @@ DAY_S = 86_400
 ANY = ("*",)
 
 PENDING, PROCESSING, READY, VALID, INVALID, DEACTIVATED = (
-    "pending", "processing", "ready", "valid", "invalid", "deactivated",
-)  # fmt: skip
+    "pending",
+    "processing",
+    "ready",
+    "valid",
+    "invalid",
+    "deactivated",
+)
 
 T = TypeVar("T", bound=Record)
 

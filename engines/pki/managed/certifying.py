@@ -21,9 +21,17 @@ from holdfast.engines.pki.role import VERBATIM, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
 _PARTS: Mapping[str, str] = {
-    "CN": "common_name", "C": "country", "O": "organization", "OU": "ou", "L": "locality", "ST": "province",
-    "S": "province", "STREET": "street_address", "SERIALNUMBER": "serial_number", "UID": "user_ids",
-}  # fmt: skip
+    "CN": "common_name",
+    "C": "country",
+    "O": "organization",
+    "OU": "ou",
+    "L": "locality",
+    "ST": "province",
+    "S": "province",
+    "STREET": "street_address",
+    "SERIALNUMBER": "serial_number",
+    "UID": "user_ids",
+}
 _COMMA = re.compile(r"(?<!\\)[,;]")
 _TEXT = re.compile(r"\\(.)")
 
@@ -51,8 +59,9 @@ async def certified(
     """Issue a version for a private key. Raise InvalidArgument if the role does not allow the certificate."""
     policy = managed.policy
     if policy.issuer == SELF:
-        certificate = await ctx.compute(signed_by_itself, policy, int(ctx.now.timestamp()), records.new_serial(ctx),
-                                        private)  # fmt: skip
+        certificate = await ctx.compute(
+            signed_by_itself, policy, int(ctx.now.timestamp()), records.new_serial(ctx), private
+        )
         return version_of(ctx, certificate, (), tags)
     return await by_role(ctx, view, managed, keys.public_of(private), tags)
 
@@ -155,9 +164,13 @@ def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...]
     """Build a version record for an existing certificate."""
     parsed = x509.load_der_x509_certificate(certificate)
     return Version(
-        created=ctx.now, certificate=certificate, chain=chain, tags=tags,
-        begins=parsed.not_valid_before_utc, ends=parsed.not_valid_after_utc,
-    )  # fmt: skip
+        created=ctx.now,
+        certificate=certificate,
+        chain=chain,
+        tags=tags,
+        begins=parsed.not_valid_before_utc,
+        ends=parsed.not_valid_after_utc,
+    )
 
 
 def subject_of(text: str) -> Subject:
@@ -188,8 +201,14 @@ def signed_by_itself(policy: Policy, now: int, serial: int, private: bytes, key:
     subject = subject_of(policy.subject)
     sans = names.names(VERBATIM, names_of(policy), subject.common_name, Caller(), repeat_cn=True)
     plan = Plan(
-        public=keys.public_der(key) if key else keys.public_of(private), subject=subject, names=sans, serial=serial,
-        not_before=now - 30, not_after=int(not_after.timestamp()), key_usage=certificates.usages(policy.key_usage),
-        purposes=policy.purposes, constraints=True,
-    )  # fmt: skip
+        public=keys.public_der(key) if key else keys.public_of(private),
+        subject=subject,
+        names=sans,
+        serial=serial,
+        not_before=now - 30,
+        not_after=int(not_after.timestamp()),
+        key_usage=certificates.usages(policy.key_usage),
+        purposes=policy.purposes,
+        constraints=True,
+    )
     return certificates.sign(plan, Authority(private=private), key)

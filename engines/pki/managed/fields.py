@@ -58,11 +58,13 @@ CREATE: Mapping[str, Field] = {**POLICY, **VERSION}
 IMPORT: Mapping[str, Field] = {
     "bundle": Text(
         "The certificate with its private key and CA chain: PEM, or base64 of PEM or PKCS #12.",
-        bytes_max=forms.PEM_BYTES_MAX, required=True, secret=True,
+        bytes_max=forms.PEM_BYTES_MAX,
+        required=True,
+        secret=True,
     ),
     "password": Text("The password of a PKCS #12 bundle.", secret=True),
     **CREATE,
-}  # fmt: skip
+}
 PRIVATE: Mapping[str, Field] = {
     "without_key": Boolean("Return only the certificate if its key is not exportable.", default=False)
 }

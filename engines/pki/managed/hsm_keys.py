@@ -79,9 +79,14 @@ async def create(
 
 
 async def bring(
-    hsm: Hsm, ctx: HandlerContext, view: StorageView, before: Managed | None, managed: Managed, version: Version,
+    hsm: Hsm,
+    ctx: HandlerContext,
+    view: StorageView,
+    before: Managed | None,
+    managed: Managed,
+    version: Version,
     private: bytes,
-) -> Response:  # fmt: skip
+) -> Response:
     """Import a PKCS #8 key into the HSM, and add its certificate as a new version."""
     label, retention = label_of(managed.id), await rules(view)
 
