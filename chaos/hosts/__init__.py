@@ -1,1 +1,1 @@
-"""Where nodes run, and what can be done to the network between them there."""
+"""Hosts: the environments that nodes run in, and the network faults that each can inject."""

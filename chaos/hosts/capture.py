@@ -1,10 +1,10 @@
-"""Keeps what goes over the wire, so that it can be searched for what must not be readable there.
+"""Captures network traffic, so that checkers can search it for plaintext secrets.
 
     python -m holdfast.chaos.hosts.capture INTERFACE FILE
 
-keeps every frame that a bridge sees: one that is forwarded, and one from or to the bridge's own address, once each. It
-answers the first line on its standard input once it listens, and ends with its input. The switch and the relay, through
-which everything goes anyway, use `Capture` themselves.
+The command records each frame on a bridge once, whether it is forwarded or is from or to the bridge's own address. It
+acknowledges the first line on standard input once it is listening, and exits at end of input. The switch and the relay
+already see all traffic, so they use `Capture` directly.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ import sys
 from pathlib import Path
 
 CAPTURE = "wire.capture"
-"""The name of the file, in the host's folder."""
+"""The name of the capture file in the host's directory."""
 
 CAPTURE_BYTES_MAX = 256 * 1024 * 1024
-"""What is kept of a run; what follows is not looked at."""
+"""The capture size limit for a run. Later traffic is not checked."""
 
 ETH_P_ALL = 3
 FRAME_BYTES_MAX = 256 * 1024
@@ -29,21 +29,21 @@ SOL_PACKET, PACKET_ADD_MEMBERSHIP, PACKET_MR_PROMISC = 263, 1, 1
 
 
 class Capture:
-    """A file of what went by, piece after piece, up to a limit in bytes. A text that two pieces share is not found."""
+    """A size-limited capture file. A search may miss a string that is split across two frames or chunks."""
 
     def __init__(self, file: Path, bytes_max: int = CAPTURE_BYTES_MAX) -> None:
         file.touch(mode=0o600)
-        self._file = file.open("ab", buffering=0)  # whoever writes is killed in the end
+        self._file = file.open("ab", buffering=0)  # unbuffered, because the writer is eventually killed
         self._left = bytes_max
 
     def add(self, piece: bytes) -> None:
-        """Keep a frame, or a part of a stream."""
+        """Append a frame or a chunk of a stream."""
         if self._left > 0:
             self._file.write(piece[: self._left])
             self._left -= len(piece)
 
     def close(self) -> None:
-        """Keep nothing more."""
+        """Close the file."""
         self._file.close()
 
 
@@ -53,8 +53,8 @@ def main(interface: str, file: str) -> None:
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL)) as wire:
         wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
         wire.bind((interface, 0))
-        everything = struct.pack("iHH8s", socket.if_nametoindex(interface), PACKET_MR_PROMISC, 0, b"")
-        wire.setsockopt(SOL_PACKET, PACKET_ADD_MEMBERSHIP, everything)
+        promiscuous_mode = struct.pack("iHH8s", socket.if_nametoindex(interface), PACKET_MR_PROMISC, 0, b"")
+        wire.setsockopt(SOL_PACKET, PACKET_ADD_MEMBERSHIP, promiscuous_mode)
         while True:
             ready, _, _ = select.select([0, wire.fileno()], [], [])
             if wire.fileno() in ready:

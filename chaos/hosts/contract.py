@@ -1,4 +1,4 @@
-"""What a host is: the place where nodes run, and the links between them. Data and protocols only."""
+"""The host interface: where nodes run, and the links between them. Contains only data types and protocols."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 CLIENTS = "clients"
-"""The name of the harness's own end in links, where the workloads' clients are."""
+"""The link endpoint name of the harness, where the workload clients run."""
 
 
 class HostError(Exception):
-    """A host could not be had or did not do what was asked; the message says what to do."""
+    """A host is unavailable or a host operation failed."""
 
 
 class Capability(enum.StrEnum):
-    """What a fault may need. A scenario whose needs no host meets is NOT RUN, and that is no pass."""
+    """A feature that a fault may require. If no host provides it, the scenario is NOT RUN, which is not a pass."""
 
     DROP = "drop"
-    """Links can be cut in both directions: nothing arrives, and nobody is notified."""
+    """Links can be cut in both directions; traffic is dropped silently."""
     DROP_ONEWAY = "drop-oneway"
     """A link can be cut in one direction."""
     DELAY = "delay"
@@ -28,15 +28,15 @@ class Capability(enum.StrEnum):
     PACKETS = "packets"
     """Loss, duplication, reordering and corruption of packets on a link."""
     NETNS = "netns"
-    """Each node has a network namespace, and an address, of its own."""
+    """Each node has its own network namespace and address."""
     MOUNTS = "mounts"
-    """Nodes see mounts of their own: size-limited file systems, another /etc/hosts."""
+    """Each node has private mounts, such as size-limited file systems and its own /etc/hosts."""
     COMPILER = "compiler"
     """A C compiler is installed, for preload shims."""
 
 
 class Link(NamedTuple):
-    """One direction: what `source` sends to `target`. Each is a node id or CLIENTS."""
+    """A one-way link from `source` to `target`. Each is a node id or CLIENTS."""
 
     source: str
     target: str
@@ -44,8 +44,11 @@ class Link(NamedTuple):
 
 @dataclass(frozen=True)
 class Quality:
-    """How a link treats packets. Probabilities from 0 to 1; delays in milliseconds, jitter is added on top of the
-    delay, evenly from 0; bandwidth in kilobits a second, 0 for no limit. A reordered packet overtakes delayed ones."""
+    """The impairments of a link.
+
+    Probabilities range from 0 to 1. Jitter is uniformly distributed from 0 to `jitter_ms` and is added to the delay.
+    Bandwidth is in kilobits per second; 0 means unlimited. A reordered packet overtakes delayed packets.
+    """
 
     delay_ms: float = 0.0
     jitter_ms: float = 0.0
@@ -58,7 +61,7 @@ class Quality:
 
 @dataclass(frozen=True)
 class LinkState:
-    """The whole network at one moment. Links that are not named are in order."""
+    """The state of the whole network. Links that are not listed are healthy."""
 
     cut: frozenset[Link] = frozenset()
     quality: Mapping[Link, Quality] = field(default_factory=dict)
@@ -66,8 +69,11 @@ class LinkState:
 
 @dataclass(frozen=True)
 class Endpoint:
-    """Where a node listens. dialled_api, dialled_cluster: host:port at which others dial it, empty where that is the
-    same. dns_names: the names that stand in its certificate."""
+    """A node's listen addresses.
+
+    dialled_api, dialled_cluster: the advertised host:port; empty if it equals the listen address.
+    dns_names: the DNS names in the node's certificate.
+    """
 
     host: str
     api_port: int
@@ -79,7 +85,7 @@ class Endpoint:
 
 
 class Host(Protocol):
-    """Where nodes run. Open it, start nodes through `command`, close it; closing undoes everything it made."""
+    """An environment for nodes. Call `open`, start nodes with `command`, and call `close` to clean up."""
 
     @property
     def name(self) -> str: ...
@@ -89,26 +95,28 @@ class Host(Protocol):
 
     @property
     def capture(self) -> Path:
-        """The file that keeps what goes over the wire, between nodes and from clients (`capture.py`)."""
+        """The capture file for traffic between nodes and from clients (see `capture.py`)."""
 
     def open(self, node_ids: Sequence[str]) -> None:
-        """Make a place for each node. Raises HostError."""
+        """Set up the environment of each node. Raises HostError."""
 
     def close(self) -> None:
-        """Undo everything. May be called at any time, more than once."""
+        """Release all resources. Idempotent, and safe to call at any time."""
 
     def add(self, node_id: str) -> None:
-        """Make a place for one more node."""
+        """Set up the environment of an additional node."""
 
     def endpoint(self, node_id: str) -> Endpoint:
-        """Where this node is to listen and to be dialled."""
+        """Return the node's listen and advertised addresses."""
 
     def command(self, node_id: str) -> tuple[str, ...]:
-        """What to put in front of an argument vector to run it in this node's place. It must not fork: the process
-        that is started becomes the one that was asked for."""
+        """Return the command prefix that runs a program in the node's environment.
+
+        The prefix must exec the program without forking, so that the program keeps the started process's pid.
+        """
 
     def started(self, node_id: str, pid: int) -> None:
-        """A process of the node runs; some hosts know by it whose connections they see."""
+        """Register the node's process. Some hosts use the pid to attribute connections to nodes."""
 
     def apply(self, state: LinkState) -> None:
-        """Make the network be so. Raises HostError for what it cannot do."""
+        """Apply the network state. Raises HostError if the host does not support it."""

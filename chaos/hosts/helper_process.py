@@ -1,4 +1,4 @@
-"""A helper process that is sent the state of the network by lines, and answers each once it holds."""
+"""A helper process that reads the network state line by line and acknowledges each line once it is applied."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.client.parent_watch import kill_on_exit
 
 
 class Helper:
-    """`python -m MODULE ARGUMENT...`, ended by `close` or with the harness."""
+    """Runs `python -m MODULE ARGUMENT...` until `close` is called or the harness exits."""
 
     def __init__(self, module: str, *arguments: str, keep: Sequence[int] = ()) -> None:
         self._module = module
@@ -32,7 +32,7 @@ class Helper:
         return self._process.pid
 
     def tell(self, line: bytes) -> bytes:
-        """Send a line and wait for the answer. Raises HostError when the helper has ended."""
+        """Send a line and return the response. Raises HostError if the helper has exited."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         with self._lock:
@@ -40,15 +40,15 @@ class Helper:
                 self._process.stdin.write(line)
                 self._process.stdin.flush()
             except BrokenPipeError:
-                answer = b""
+                response = b""
             else:
-                answer = self._process.stdout.readline()
-        if not answer:
-            raise HostError(f"{self._module} has ended (status {self._process.wait(5)}); its error is on stderr")
-        return answer.strip()
+                response = self._process.stdout.readline()
+        if not response:
+            raise HostError(f"{self._module} exited with status {self._process.wait(5)}; see stderr")
+        return response.strip()
 
     def close(self) -> None:
-        """End it."""
+        """Kill the process and close its pipes."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         if self._process.poll() is None:

@@ -1,7 +1,7 @@
-"""Which links are cut and how the others behave, while several faults hold at once.
+"""Combines concurrent network faults into one link state.
 
-Each fault holds what it asked for until it lets go; what holds in the end is all of it together, so that healing one
-fault never heals another.
+Each fault contributes its own state until it is healed. The effective state is the union of all contributions, so
+healing one fault never heals another.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from holdfast.chaos.hosts.contract import Link, LinkState, Quality
 
 
 class Links:
-    """The faults on the network that hold now. `apply` is the host's."""
+    """The active network faults. `apply` is the host's `apply` method."""
 
     def __init__(self, apply: Callable[[LinkState], None]) -> None:
         self._apply = apply
@@ -23,21 +23,21 @@ class Links:
         self._numbers = itertools.count()
 
     def cut(self, links: Iterable[Link]) -> Callable[[], None]:
-        """Let nothing through on these links. What it returns undoes it; calling that again does nothing."""
+        """Drop all traffic on these links. Return an idempotent function that restores them."""
         return self._hold(LinkState(cut=frozenset(links)))
 
     def shape(self, quality: Mapping[Link, Quality]) -> Callable[[], None]:
-        """Make links behave so. Where several faults shape one link, the latest holds."""
+        """Impair links and return a function that restores them. If faults overlap on a link, the latest wins."""
         return self._hold(LinkState(quality=dict(quality)))
 
     def heal(self) -> None:
-        """Every link is in order again."""
+        """Restore all links."""
         with self._lock:
             self._held.clear()
             self._apply(LinkState())
 
     def state(self) -> LinkState:
-        """What holds now."""
+        """Return the effective link state."""
         with self._lock:
             return self._together()
 

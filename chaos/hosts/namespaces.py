@@ -1,6 +1,6 @@
-"""A network namespace for each node, with an address of its own. What joins them is the business of the subclasses.
+"""Gives each node its own network namespace and address. Subclasses provide the network that connects them.
 
-Works inside the enclosure only, where mounts and namespaces end with the run.
+Works only inside the sandbox, whose mounts and namespaces are destroyed when the run ends.
 """
 
 from __future__ import annotations
@@ -23,15 +23,19 @@ CLIENTS_NAME = f"{CLIENTS}.{DOMAIN}"
 API_PORT, CLUSTER_PORT, METRICS_PORT = 8200, 8201, 8202
 
 _PLACE = 'mount --bind "$0" /etc/hosts && exec "$@"'
-"""Run in the node's mount namespace: it sees a hosts file of its own."""
+"""Runs in the node's mount namespace to give the node its own /etc/hosts."""
 
 
 class NamespaceHost(ABC):
-    """The common part. folder: for the nodes' hosts files. names: nodes are dialled by name, not by address."""
+    """Base class of the hosts that use network namespaces.
+
+    folder: the directory for the nodes' hosts files.
+    names: advertise nodes by DNS name instead of by IP address.
+    """
 
     name = ""
     own: frozenset[str] = frozenset()
-    """What the host itself can do, whatever is installed."""
+    """The capabilities of the host itself, regardless of which tools are installed."""
 
     def __init__(self, folder: Path, *, names: bool = False) -> None:
         self._folder = folder
@@ -40,18 +44,17 @@ class NamespaceHost(ABC):
 
     @property
     def capabilities(self) -> frozenset[str]:
-        """Of the host and of the machine."""
+        """The combined capabilities of the host and the machine."""
         return self.own | machine_capabilities()
 
     @property
     def capture(self) -> Path:
-        """See Host."""
         return self._folder / CAPTURE
 
     def open(self, node_ids: Sequence[str]) -> None:
-        """Make the network and a place for each node. Raises HostError."""
+        """Create the network and a namespace for each node. Raises HostError."""
         if not os.environ.get(ENCLOSED):
-            raise HostError(f"the host {self.name} works inside the enclosure only; start runs by holdfast-chaos")
+            raise HostError(f"the host {self.name} works only inside the sandbox; start runs with holdfast-chaos")
         Path("/run/netns").mkdir(exist_ok=True)
         self._folder.mkdir(parents=True, exist_ok=True)
         self._make_network()
@@ -59,7 +62,7 @@ class NamespaceHost(ABC):
             self.add(node_id)
 
     def add(self, node_id: str) -> None:
-        """Make a place for one more node."""
+        """Create the namespace and interface of an additional node."""
         number = len(self.addresses) + 1
         if number > NODES_MAX:
             raise HostError(f"at most {NODES_MAX} nodes")
@@ -77,7 +80,7 @@ class NamespaceHost(ABC):
         self._write_hosts()
 
     def endpoint(self, node_id: str) -> Endpoint:
-        """Its own address, and the usual ports."""
+        """Return the node's own address with the default ports."""
         name = f"{node_id}.{DOMAIN}"
         return Endpoint(
             self.addresses[node_id],
@@ -90,7 +93,10 @@ class NamespaceHost(ABC):
         )
 
     def command(self, node_id: str) -> tuple[str, ...]:
-        """Into its network namespace, and a mount namespace that receives the harness's later mounts."""
+        """Return a prefix that enters the node's network namespace and a new mount namespace.
+
+        The harness's later mounts propagate into that mount namespace.
+        """
         return (
             *("nsenter", f"--net=/run/netns/{node_id}"),
             *("unshare", "--mount", "--propagation", "slave"),
@@ -98,36 +104,36 @@ class NamespaceHost(ABC):
         )
 
     def hosts_file(self, node_id: str) -> Path:
-        """The /etc/hosts that the node sees. Write into it, do not replace it: it is mounted."""
+        """Return the file that is bind-mounted as the node's /etc/hosts. Modify it in place; do not replace it."""
         return self._folder / f"{node_id}.hosts"
 
     def started(self, node_id: str, pid: int) -> None:  # noqa: B027
-        """Nothing to do: the PID namespace ends it."""
+        """Do nothing: the process is killed when the PID namespace is destroyed."""
 
     def close(self) -> None:  # noqa: B027
-        """What the namespaces hold ends with them."""
+        """Do nothing: all resources are destroyed with the namespaces."""
 
     @abstractmethod
     def apply(self, state: LinkState) -> None:
-        """Make the network be so."""
+        """Apply the network state."""
 
     @abstractmethod
     def _make_network(self) -> None:
-        """What joins the nodes."""
+        """Create the network that connects the nodes."""
 
     @abstractmethod
     def _join(self, number: int, node_id: str) -> None:
         """Attach the interface v<number> of a node."""
 
     def _before_moving(self, number: int) -> None:  # noqa: B027
-        """A chance to set up both ends of the node's interface, v<number> and p<number>."""
+        """Configure both ends of the node's veth pair, v<number> and p<number>. Subclasses may override this."""
 
     def address(self, end: str) -> str:
-        """The address of a node or of the clients."""
+        """Return the IP address of a node or of the clients."""
         return CLIENTS_ADDRESS if end == CLIENTS else self.addresses[end]
 
     def hosts_lines(self) -> str:
-        """The true names and addresses, as a hosts file has them."""
+        """Return the correct names and addresses in /etc/hosts format."""
         lines = ["127.0.0.1 localhost"]
         lines += [f"{address} {node_id}.{DOMAIN}" for node_id, address in self.addresses.items()]
         return "\n".join([*lines, f"{CLIENTS_ADDRESS} {CLIENTS_NAME}"]) + "\n"

@@ -1,8 +1,8 @@
-"""Nodes on loopback, reached through a relay that can cut, delay and narrow connections, for lack of namespaces.
+"""A host for machines without namespaces: nodes run on loopback behind a TCP relay that injects faults.
 
-One relay process listens in front of every node's client port and peer port. Whose a connection is, it finds by the
-process at its other end, so that it knows each link: from node to node, and from the clients to each node. What it
-cannot do follows from relaying TCP: it neither loses nor reorders packets, and a cut link is one on which bytes wait.
+One relay process proxies every node's API port and cluster port. It identifies the source of a connection by the
+process that owns the socket, so it can cut, delay or throttle each node-to-node and client-to-node link. Because it
+relays TCP, it cannot drop or reorder packets, and a cut link stalls data instead of discarding it.
 """
 
 from __future__ import annotations
@@ -42,12 +42,11 @@ class ProxyHost:
 
     @property
     def capabilities(self) -> frozenset[str]:
-        """Of the host and of the machine."""
+        """The combined capabilities of the host and the machine."""
         return self.own | machine_capabilities()
 
     @property
     def capture(self) -> Path:
-        """See Host."""
         return self._folder / CAPTURE
 
     def open(self, node_ids: Sequence[str]) -> None:
@@ -58,12 +57,12 @@ class ProxyHost:
             self.add(node_id)
 
     def close(self) -> None:
-        """End the relay."""
+        """Stop the relay."""
         if self._relay is not None:
             self._relay.close()
 
     def add(self, node_id: str) -> None:
-        """Choose ports for one more node, and listen in front of them."""
+        """Allocate ports for an additional node, and have the relay proxy them."""
         api, cluster, metrics, dialled_api, dialled_cluster = free_ports(5)
         self._endpoints[node_id] = Endpoint(
             LOOPBACK,
@@ -76,20 +75,23 @@ class ProxyHost:
         self._tell({node_id: [(dialled_api, api), (dialled_cluster, cluster)]})
 
     def endpoint(self, node_id: str) -> Endpoint:
-        """Its ports on loopback, and the relay's in front of them."""
+        """Return the node's loopback ports and the relay ports that proxy them."""
         return self._endpoints[node_id]
 
     def command(self, node_id: str) -> tuple[str, ...]:  # noqa: ARG002
-        """As it is."""
+        """Return an empty prefix: nodes run directly on this machine."""
         return ()
 
     def started(self, node_id: str, pid: int) -> None:
-        """Connections of this process are the node's."""
+        """Attribute this process's connections to the node."""
         self._pids[node_id] = pid
         self._tell({})
 
     def apply(self, state: LinkState) -> None:
-        """Send it to the relay. Raises HostError for packets, and where it cannot know whose connections are."""
+        """Send the state to the relay.
+
+        Raises HostError for packet-level faults, or if connections cannot be attributed to nodes.
+        """
         for quality in state.quality.values():
             if quality.loss or quality.duplicate or quality.reorder or quality.corrupt:
                 raise HostError("the host proxy cannot drop, duplicate, reorder or corrupt packets; use vswitch")
@@ -110,11 +112,11 @@ class ProxyHost:
 
 
 def _is_closed(pid: int) -> bool:
-    """Whether this process may not be looked into, as a node that guards its memory."""
+    """Return whether the process's file descriptors are unreadable, as for a node that protects its memory."""
     try:
         os.listdir(f"/proc/{pid}/fd")
     except PermissionError:
         return True
-    except FileNotFoundError:  # it has ended
+    except FileNotFoundError:  # the process has exited
         return False
     return False

@@ -1,8 +1,8 @@
-"""The relay of the host proxy, in a process of its own: `python -m holdfast.chaos.hosts.relay FILE`.
+"""The TCP relay of the `proxy` host, run as a separate process: `python -m holdfast.chaos.hosts.relay FILE`.
 
-Each line on standard input is a message with the whole state, answered by a line on standard output once it holds.
-Bytes of a link that is cut wait; a connection over one is accepted and stays silent, as with a network that drops
-packets. What it passes on it keeps in FILE too. It ends with its input.
+Each line on standard input carries the full state and is acknowledged on standard output once it is applied. Data on
+a cut link stalls; a new connection over that link is accepted but gets no response, as if packets were dropped.
+Relayed data is also captured in FILE. The relay exits at end of input.
 """
 
 from __future__ import annotations
@@ -27,20 +27,22 @@ CHUNK = 64 * 1024
 
 
 class Message(msgspec.Struct, frozen=True):
-    """ports: of new nodes, (where to listen, where the node listens).
-    pids: of the nodes' processes.
-    cut: links, as (source, target).
-    slow: (source, target, delay ms, jitter ms, kilobits a second).
+    """A control message for the relay.
+
+    ports: for each new node, pairs of (relay port, node port).
+    pids: the process id of each node.
+    cut: the cut links, as (source, target).
+    slow: the slow links, as (source, target, delay ms, jitter ms, kilobits per second).
     """
 
-    ports: dict[str, list[tuple[int, int]]] = {}  # msgspec copies it
+    ports: dict[str, list[tuple[int, int]]] = {}  # msgspec copies mutable defaults
     pids: dict[str, int] = {}
     cut: list[tuple[str, str]] = []
     slow: list[tuple[str, str, float, float, float]] = []
 
 
 class Slowness(NamedTuple):
-    """How a link delays bytes."""
+    """The delay, jitter and bandwidth limit of a link."""
 
     delay_ms: float
     jitter_ms: float
@@ -48,7 +50,7 @@ class Slowness(NamedTuple):
 
 
 class Relay:
-    """Connections in front of nodes."""
+    """Proxies connections to the nodes."""
 
     def __init__(self, capture: Capture) -> None:
         self._capture = capture
@@ -60,7 +62,7 @@ class Relay:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def take(self, news: Message) -> None:
-        """Act on a message."""
+        """Apply a control message."""
         async with self._changed:
             self._pids = dict(news.pids)
             self._cut = {Link(*pair) for pair in news.cut}
@@ -80,14 +82,14 @@ class Relay:
             source = await asyncio.to_thread(self._owner, writer.get_extra_info("peername")[1])
             if source is None:
                 return
-            there, back = Link(source, node_id), Link(node_id, source)
-            await self._passable(there)
-            await self._passable(back)
+            forward_link, reverse_link = Link(source, node_id), Link(node_id, source)
+            await self._passable(forward_link)
+            await self._passable(reverse_link)
             node_reader, node_writer = await asyncio.open_connection(LOOPBACK, port)
             try:
                 pumps = [
-                    asyncio.create_task(self._pump(reader, node_writer, there)),
-                    asyncio.create_task(self._pump(node_reader, writer, back)),
+                    asyncio.create_task(self._pump(reader, node_writer, forward_link)),
+                    asyncio.create_task(self._pump(node_reader, writer, reverse_link)),
                 ]
                 await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
                 for pump in pumps:
@@ -102,8 +104,11 @@ class Relay:
             writer.close()
 
     async def _pump(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, link: Link) -> None:
-        """Bytes of one direction, each chunk as late as the link makes it; a queue keeps delays from adding up. What
-        was read is delivered before this returns, unless the receiver is gone."""
+        """Forward one direction of a connection, delaying each chunk as the link specifies.
+
+        A queue prevents delays from accumulating. All data read is delivered before returning, unless the receiver has
+        disconnected.
+        """
         queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(maxsize=256)
         loop = asyncio.get_running_loop()
 
@@ -146,22 +151,22 @@ class Relay:
                 await self._changed.wait_for(lambda: link not in self._cut)
 
     def _owner(self, port: int) -> str | None:
-        """Whose the connection from this local port is: a node's, or the clients'; None when it is gone."""
+        """Return the node id or CLIENTS that owns the connection from this local port, or None if it is closed."""
         inode = _inode(port)
         if inode is None:
             return None
-        wanted = f"socket:[{inode}]"
+        socket_name = f"socket:[{inode}]"
         for node_id, pid in list(self._pids.items()):
             with contextlib.suppress(OSError):
                 for descriptor in Path(f"/proc/{pid}/fd").iterdir():
                     with contextlib.suppress(OSError):
-                        if os.readlink(descriptor) == wanted:
+                        if os.readlink(descriptor) == socket_name:
                             return node_id
         return CLIENTS
 
 
 def _inode(port: int) -> str | None:
-    """The inode of the socket on loopback with this local port that is connected. gRPC dials from IPv6 sockets."""
+    """Return the inode of the connected loopback socket with this local port. gRPC connects from IPv6 sockets."""
     local = f"{socket.htonl(0x7F000001):08X}:{port:04X}"
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         with contextlib.suppress(FileNotFoundError), open(table, encoding="ascii") as file:

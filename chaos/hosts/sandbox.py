@@ -1,13 +1,14 @@
-"""Runs a command as process 1 of namespaces of its own, so that whatever it starts and makes ends with it.
+"""Runs a command as PID 1 of new namespaces, so that its processes and resources are destroyed when it exits.
 
     python -m holdfast.chaos.hosts.sandbox COMMAND ARGUMENT...
 
-New user (where allowed, so that no root is needed), network, mount and PID namespaces. When process 1 ends, the kernel
-kills every process of its PID namespace; with the last of them go the interfaces, packet filters and mounts. Process 1
-is killed when this process ends, and this process when its parent ends, however that happens. SIGINT, SIGTERM and
-SIGHUP are passed on. The exit status is the command's; 125 when the namespaces cannot be had (the reason is on stderr).
+Creates network, mount and PID namespaces and, where allowed, a user namespace so that root is not required. When PID 1
+exits, the kernel kills every process in its PID namespace, which releases the interfaces, packet filters and mounts.
+PID 1 is killed when this process exits, and this process is killed when its parent exits for any reason. SIGINT,
+SIGTERM and SIGHUP are forwarded. The exit status is the command's, or 125 if the namespaces cannot be created (the
+reason is written to stderr).
 
-Imports nothing but the standard library: it must have one thread only, or the system refuses a user namespace.
+Imports only the standard library, because only a single-threaded process can create a user namespace.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ ENCLOSED = "HOLDFAST_CHAOS_ENCLOSED"
 """Set in the environment of the command."""
 
 IMPOSSIBLE = 125
-"""The exit status when the namespaces cannot be had."""
+"""The exit status if the namespaces cannot be created."""
 
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
 MS_REC, MS_PRIVATE = 0x4000, 0x40000
@@ -38,20 +39,20 @@ class Impossible(Exception):
 
 
 def command(argv: Sequence[str]) -> list[str]:
-    """How to run `argv` enclosed."""
+    """Return the command line that runs `argv` in the sandbox."""
     return [sys.executable, "-m", "holdfast.chaos.hosts.sandbox", *argv]
 
 
 def possible() -> str:
-    """Why commands cannot be enclosed on this machine; empty when they can."""
-    done = subprocess.run(command(["true"]), capture_output=True, text=True, check=False)
-    return "" if done.returncode == 0 else done.stderr.strip() or f"exit status {done.returncode}"
+    """Return the reason why the sandbox is unavailable on this machine, or "" if it is available."""
+    result = subprocess.run(command(["true"]), capture_output=True, text=True, check=False)
+    return "" if result.returncode == 0 else result.stderr.strip() or f"exit status {result.returncode}"
 
 
 def main(argv: Sequence[str]) -> int:
-    """Run the command; its exit status."""
+    """Run the command and return its exit status."""
     parent = os.getppid()
-    os.environ["PATH"] = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"  # who is not root has no such tools there
+    os.environ["PATH"] = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"  # a non-root user's PATH lacks these
     _end_with_parent()
     if os.getppid() != parent:
         return IMPOSSIBLE
@@ -69,21 +70,21 @@ def main(argv: Sequence[str]) -> int:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda number, _frame: _send(child, number))
     with ours, contextlib.suppress(OSError):
-        if ours.recv(1):  # it is bound to this process from here on
+        if ours.recv(1):  # the child has set its parent-death signal
             ours.send(b"g")
     _, status = os.waitpid(child, 0)
     return os.waitstatus_to_exitcode(status) if os.WIFEXITED(status) else 128 + os.WTERMSIG(status)
 
 
 def _first_process(argv: Sequence[str], parent: socket.socket) -> int:
-    """Process 1: a view of /proc and a /run of its own, then the command."""
+    """As PID 1, mount a private /proc and /run, then exec the command."""
     try:
         _end_with_parent()
         with parent:
             parent.send(b"r")
             if not parent.recv(1):
                 return IMPOSSIBLE
-        os.setsid()  # the terminal's signals come by way of the parent
+        os.setsid()  # terminal signals are forwarded by the parent
         _mount(b"none", b"/", None, MS_REC | MS_PRIVATE)
         _mount(b"proc", b"/proc", b"proc", 0)
         _mount(b"tmpfs", b"/run", b"tmpfs", 0)
@@ -119,20 +120,20 @@ def _mount(source: bytes, target: bytes, kind: bytes | None, flags: int) -> None
 
 
 def _unshare() -> None:
-    """New namespaces: a user namespace where that is allowed, else with root's powers."""
+    """Enter new namespaces, using a user namespace if allowed and root privileges otherwise."""
     uid, gid = os.getuid(), os.getgid()
-    rest = CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET
+    flags = CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET
     libc = _libc()
-    if libc.unshare(CLONE_NEWUSER | rest) == 0:
+    if libc.unshare(CLONE_NEWUSER | flags) == 0:
         for name, text in (("setgroups", "deny"), ("uid_map", f"0 {uid} 1"), ("gid_map", f"0 {gid} 1")):
             with open(f"/proc/self/{name}", "w", encoding="ascii") as file:
                 file.write(text)
         return
     number = ctypes.get_errno()
-    refused = "user.max_user_namespaces is reached" if number == errno.ENOSPC else os.strerror(number)
+    reason = "user.max_user_namespaces is reached" if number == errno.ENOSPC else os.strerror(number)
     if os.geteuid() != 0:
-        raise Impossible(f"user namespaces are not allowed here ({refused}); run as root, or use the host 'proxy'")
-    _checked(libc.unshare(rest), "unshare as root")
+        raise Impossible(f"user namespaces are not allowed here ({reason}); run as root, or use the host 'proxy'")
+    _checked(libc.unshare(flags), "unshare as root")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Which host a scenario gets: the first that this machine allows and that can do what the scenario needs."""
+"""Selects the first host that is available on this machine and has the capabilities that a scenario needs."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ table bridge chaos {
 
 
 class NetnsHost(NamespaceHost):
-    """Cuts links; delays and loses nothing."""
+    """Cuts links with nftables. Does not support delay or packet loss."""
 
     name = "netns"
     own: frozenset[str] = frozenset(
@@ -45,7 +45,7 @@ class NetnsHost(NamespaceHost):
     _capturing: Helper | None = None
 
     def close(self) -> None:
-        """End the capture."""
+        """Stop the capture."""
         if self._capturing is not None:
             self._capturing.close()
 
@@ -84,7 +84,7 @@ _HOSTS: dict[str, type[NetnsHost | VswitchHost | ProxyHost]] = {
 
 
 def make(name: str, folder: Path, *, seed: int, names: bool) -> Host:
-    """The host of this name, not open yet."""
+    """Create the named host without opening it."""
     match name:
         case "netns":
             return NetnsHost(folder, names=names)
@@ -92,12 +92,12 @@ def make(name: str, folder: Path, *, seed: int, names: bool) -> Host:
             return VswitchHost(folder, seed=seed, names=names)
         case "proxy":
             return ProxyHost(folder)
-    raise HostError(f"there is no host {name!r}; there are {', '.join(NAMES)}")
+    raise HostError(f"unknown host {name!r}; valid hosts are {', '.join(NAMES)}")
 
 
 @functools.cache
 def impossible(name: str) -> str:
-    """Why a host cannot be had on this machine; empty when it can."""
+    """Return the reason why a host is unavailable on this machine, or "" if it is available."""
     if name == "proxy":
         return ""
     for tool in ("ip", "nsenter", "unshare", *(["nft"] if name == "netns" else [])):
@@ -107,11 +107,11 @@ def impossible(name: str) -> str:
 
 
 def choose(needs: Iterable[str], wanted: str = "auto") -> tuple[str, str]:
-    """(host, "") or ("", why none will do)."""
+    """Return (host name, ""), or ("", reason) if no host is suitable."""
     reasons: list[str] = []
     for name in NAMES if wanted == "auto" else (wanted,):
         if name not in _HOSTS:
-            raise HostError(f"there is no host {name!r}; there are {', '.join(NAMES)}")
+            raise HostError(f"unknown host {name!r}; valid hosts are {', '.join(NAMES)}")
         if missing := sorted(set(needs) - _HOSTS[name].own - machine_capabilities()):
             reasons.append(f"{name} has no {', '.join(missing)}")
         elif reason := impossible(name):

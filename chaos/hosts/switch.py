@@ -1,9 +1,8 @@
-"""A layer-2 switch in user space, in a process of its own: `python -m holdfast.chaos.hosts.switch SEED FILE`.
+"""A user-space layer-2 switch, run as a separate process: `python -m holdfast.chaos.hosts.switch SEED FILE`.
 
-Each line on standard input is a message (`Ports` or `Network`), answered by a line on standard output once it holds.
-The switch reads and writes whole Ethernet frames of the interfaces it is given (AF_PACKET), knows each end by the
-address it is given, and passes a frame on as the link from its port to the receiver's says. What it is given it keeps
-in FILE too. It ends with its input.
+Each line on standard input is a `Message` and is acknowledged on standard output once it is applied. The switch reads
+and writes raw Ethernet frames (AF_PACKET), identifies each endpoint by its configured MAC address, and forwards each
+frame according to the state of its link. Received frames are also captured in FILE. The switch exits at end of input.
 """
 
 from __future__ import annotations
@@ -24,14 +23,13 @@ from holdfast.chaos.hosts.capture import ETH_P_ALL, Capture
 from holdfast.chaos.hosts.contract import Link, LinkState, Quality
 from holdfast.chaos.seeded_random import Random, seeded
 
-# What a bad link does to packets: a pure machine. Time and randomness are passed in; which packet leaves when comes
-# out.
+# The link impairment model. It does no I/O: it takes the time and a random generator, and returns send times.
 
 QUEUE_S_MAX = 1.0
-"""What waits longer than this for bandwidth is dropped, as a router's queue does."""
+"""A packet that would queue longer than this for bandwidth is dropped, as in a router."""
 
 HEADERS = 14 + 20 + 20
-"""Ethernet, IPv4 and TCP headers, in bytes: corruption spares them, so that the packet still arrives somewhere."""
+"""The size of the Ethernet, IPv4 and TCP headers. They are never corrupted, so that the packet is still delivered."""
 
 
 class BadLink:
@@ -43,7 +41,7 @@ class BadLink:
         self._free_at_s = 0.0
 
     def pass_on(self, frame: bytes, now_s: float) -> list[tuple[float, bytes]]:
-        """(when to send, what) for each copy of the frame that arrives; none when it is lost."""
+        """Return (send time, frame) for each copy to deliver, or an empty list if the frame is lost."""
         quality, rng = self.quality, self._rng
         if rng.random() < quality.loss:
             return []
@@ -82,7 +80,7 @@ RECEIVE_BUFFER = 4 * 1024 * 1024
 
 
 class Port(msgspec.Struct, frozen=True):
-    """An end of the network: its name, the interface on our side, and its hardware address (hexadecimal)."""
+    """A switch port: the endpoint's name, the switch-side interface and the endpoint's MAC address in hexadecimal."""
 
     end: str
     interface: str
@@ -90,22 +88,22 @@ class Port(msgspec.Struct, frozen=True):
 
 
 class Message(msgspec.Struct, frozen=True):
-    """Ports to add; the links that are cut, as (source, target); the links that are bad."""
+    """A control message: ports to add, cut links as (source, target), and impaired links."""
 
-    ports: list[Port] = []  # msgspec copies it
+    ports: list[Port] = []  # msgspec copies mutable defaults
     cut: list[tuple[str, str]] = []
     quality: list[tuple[str, str, Quality]] = []
 
 
 def message(state: LinkState, ports: list[Port] | None = None) -> bytes:
-    """The line that makes the network be so."""
+    """Encode the network state as a control message line."""
     cut = [(link.source, link.target) for link in sorted(state.cut)]
     quality = [(link.source, link.target, quality) for link, quality in sorted(state.quality.items())]
     return msgspec.json.encode(Message(ports or [], cut, quality)) + b"\n"
 
 
 class Switch:
-    """Frames in, frames out."""
+    """Forwards Ethernet frames between ports."""
 
     def __init__(self, seed: int, now_s: Callable[[], float], capture: Capture) -> None:
         self._capture = capture
@@ -120,34 +118,34 @@ class Switch:
         self._numbers = itertools.count()
 
     def take(self, news: Message) -> list[int]:
-        """Act on a message; the descriptors of new ports."""
+        """Apply a control message and return the file descriptors of the new ports."""
         self._cut = frozenset(Link(*pair) for pair in news.cut)
-        wanted = {Link(source, target): quality for source, target, quality in news.quality}
-        kept = {link: bad for link, bad in self._bad.items() if wanted.get(link) == bad.quality}
+        qualities = {Link(source, target): quality for source, target, quality in news.quality}
+        unchanged = {link: bad for link, bad in self._bad.items() if qualities.get(link) == bad.quality}
         self._bad = {
-            link: kept.get(link) or BadLink(quality, seeded(self._seed, "link", *link))
-            for link, quality in wanted.items()
+            link: unchanged.get(link) or BadLink(quality, seeded(self._seed, "link", *link))
+            for link, quality in qualities.items()
         }
         return [self._add(port) for port in news.ports]
 
     def arrived(self, fd: int) -> None:
-        """Frames wait at a port."""
+        """Read and forward the frames that are pending on a port."""
         source = self._by_fd[fd]
         for _ in range(FRAMES_AT_ONCE):
             try:
-                frame, where = self._sockets[source].recvfrom(65536)
+                frame, address = self._sockets[source].recvfrom(65536)
             except (BlockingIOError, OSError):
                 return
-            if where[2] == PACKET_OUTGOING:  # our own
+            if address[2] == PACKET_OUTGOING:  # sent by this switch
                 continue
             self._capture.add(frame)
-            known = self._by_mac.get(frame[:6])
-            for target in [known] if known is not None else self._sockets:
+            destination = self._by_mac.get(frame[:6])
+            for target in [destination] if destination is not None else self._sockets:
                 if target != source:
                     self._pass_on(Link(source, target), frame)
 
     def send_due(self) -> float | None:
-        """Send the frames whose time has come; seconds until the next one is due."""
+        """Send the frames that are due. Return the seconds until the next frame is due, or None if none is queued."""
         now_s = self._now_s()
         while self._waiting and self._waiting[0][0] <= now_s:
             _, _, target, frame = heapq.heappop(self._waiting)
@@ -180,7 +178,7 @@ class Switch:
     def _send(self, target: str, frame: bytes) -> None:
         try:
             self._sockets[target].send(frame)
-        except OSError:  # its queue is full, or its interface is gone: the frame is lost, as on any network
+        except OSError:  # the queue is full or the interface was removed: drop the frame, as a real network would
             return
 
 

@@ -1,6 +1,7 @@
-"""Nodes in network namespaces, joined by a switch in user space that can delay, lose, duplicate, reorder and corrupt.
+"""Nodes in network namespaces, connected by a user-space switch that injects packet-level faults.
 
-Checksum and segmentation offloads are off on all interfaces: the switch must see the frames as a wire would carry them.
+Checksum and segmentation offloads are disabled on all interfaces, because the switch must see frames as they would
+appear on the wire.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ OFFLOADS = {"receive checksum": 0x15, "checksum": 0x17, "scatter": 0x19, "TSO": 
 
 
 class VswitchHost(NamespaceHost):
-    """Everything that can be done to packets."""
+    """Cuts links, and delays, drops, duplicates, reorders and corrupts packets."""
 
     name = "vswitch"
     own: frozenset[str] = frozenset(
@@ -44,12 +45,12 @@ class VswitchHost(NamespaceHost):
         self._state = LinkState()
 
     def apply(self, state: LinkState) -> None:
-        """Send it to the switch."""
+        """Send the state to the switch."""
         self._state = state
         self._tell(message(state))
 
     def close(self) -> None:
-        """End the switch."""
+        """Stop the switch."""
         if self._switch is not None:
             self._switch.close()
 
@@ -80,7 +81,7 @@ class VswitchHost(NamespaceHost):
 
 
 def without_offloads(interface: str) -> None:
-    """Have an interface carry frames as a wire would. Raises HostError."""
+    """Disable an interface's checksum and segmentation offloads. Raises HostError."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for name, number in OFFLOADS.items():
             value = array.array("B", struct.pack("II", number, 0))

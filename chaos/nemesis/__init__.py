@@ -1,1 +1,1 @@
-"""Faults: one file for each family. A fault is data in a scenario; injecting it gives the way to heal it."""
+"""Faults, one module per family. A scenario declares a fault as data; injecting it returns a way to heal it."""

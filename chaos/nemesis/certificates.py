@@ -1,4 +1,4 @@
-"""Certificates that end: a node is given one that expires in seconds, and renewed ones in time or too late."""
+"""Certificate expiry: a node gets a certificate that expires in seconds and is renewed in time or too late."""
 
 from __future__ import annotations
 
@@ -21,10 +21,11 @@ DAY_S = 86_400.0
 
 @fault("certificate of {target} ends in {in_s:g} s", Capability.COMPILER)
 def expiring_certificate(world: World, target: Target, in_s: float) -> Injection:
-    """The targets take up a certificate that ends `in_s` seconds from then. Healed: they take up one that lasts, as
-    after `holdfastd certs renew` and SIGHUP; one that does not run is started again and given shares.
+    """Make the targets load a certificate that expires in `in_s` seconds.
 
-    Certificates last a day at least, so this one is issued by a wall clock that is a day behind."""
+    Healing renews the certificates (`holdfastd certs renew` and SIGHUP), and restarts and unseals stopped nodes. The
+    minimum certificate lifetime is one day, so the certificate is issued with the wall clock set back by about a day.
+    """
     targets = resolve(world, target)
     past = WallClock(world.folder / "clocks" / "issuer")
     past.set(offset_s=in_s - DAY_S)
@@ -43,18 +44,18 @@ def expiring_certificate(world: World, target: Target, in_s: float) -> Injection
 
 
 def renew(world: World, node_id: str) -> None:
-    """What an operator does in time: a certificate that lasts, and SIGHUP."""
+    """Renew a node's certificate with the default lifetime and send SIGHUP, as an operator would."""
     holdfastd("certs", "renew", str(certs_dir(world)), node_id)
     reload(world, node_id)
 
 
 def reload(world: World, node_id: str) -> None:
-    """SIGHUP, to a node that runs."""
+    """Send SIGHUP to the node if it is running."""
     if (pid := world.cluster.nodes[node_id].pid) is not None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGHUP)
 
 
 def certificate_file(world: World, node_id: str) -> Path:
-    """A node's certificate."""
+    """Return the path of a node's certificate."""
     return certs_dir(world) / f"{node_id}.crt"

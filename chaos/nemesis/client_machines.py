@@ -1,4 +1,4 @@
-"""A machine of its own with one client on it, which is suspended while a write is under way."""
+"""A client on a separate machine that is suspended while a write is in flight."""
 
 from __future__ import annotations
 
@@ -19,21 +19,24 @@ from holdfast.client import errors
 from holdfast.client.parent_watch import kill_on_exit
 
 MACHINE = "laptop"
-"""Its name, in links and as a client in the history."""
+"""The machine's name in links and in the history."""
 
 ANSWER_S = 60.0
-"""How long its client may take to answer, in seconds: twice the time that a call has."""
+"""The timeout for the client's response, in seconds: twice the call timeout."""
 
 _MODULE = "holdfast.chaos.workload.lone_client"
 
 
 @fault("suspend a client that is writing", Capability.NETNS, Capability.DROP_ONEWAY)
 def suspended_client(world: World, key: str) -> Injection:
-    """A client writes "old" to a register, which takes effect, and its machine is suspended before the answer comes.
-    Healed: another client writes "new"; then the machine wakes, and its client goes on with what it was doing.
+    """Suspend a client's machine after its write of "old" is applied but before the response arrives.
 
-    The cluster remembers a write for two minutes, so that one that is sent again takes effect once. What a client does
-    after a longer time depends on whether it knows how long that was."""
+    On healing, another client writes "new"; then the machine resumes and its client continues the call.
+
+    The cluster deduplicates retried writes for two minutes. After that, the client behaves correctly only if it knows
+    how
+    long it was suspended.
+    """
     away = world.folder / f"{MACHINE}.away"
     away.write_bytes(bytes(8))
     laptop = _Laptop(world, away)
@@ -64,7 +67,7 @@ def suspended_client(world: World, key: str) -> Injection:
 
 
 class _Laptop:
-    """The client's process, in a place of its own."""
+    """The client process, in its own network namespace."""
 
     def __init__(self, world: World, away: Path) -> None:
         self._away = away
@@ -98,17 +101,17 @@ class _Laptop:
         ready, _, _ = select.select([self.process.stdout], [], [], ANSWER_S)
         line = self.process.stdout.readline() if ready else ""
         if not line:
-            raise FaultError(f"the client on a machine of its own did not answer within {ANSWER_S:.0f} s")
-        answer: dict[str, Any] = json.loads(line)
-        return answer
+            raise FaultError(f"the client on the separate machine did not respond within {ANSWER_S:.0f} s")
+        response: dict[str, Any] = json.loads(line)
+        return response
 
     def wake(self, away_s: float) -> None:
-        """Go on, after so many seconds."""
+        """Resume the process, simulating a suspension of `away_s` seconds."""
         self._away.write_bytes(struct.pack("=d", away_s))
         self.process.send_signal(signal.SIGCONT)
 
     def close(self) -> None:
-        """End it."""
+        """Kill the process."""
         self.process.kill()
         self.process.communicate()
 

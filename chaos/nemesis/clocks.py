@@ -1,7 +1,7 @@
-"""Faults on clocks: a node's wall clock jumps, is wrong, or goes at another rate. Monotonic clocks stay right.
+"""Clock faults: a node's wall clock jumps or drifts. Monotonic clocks are unaffected.
 
-They work through a library that is preloaded into each node (`clock_shim.c`), so a scenario that uses them names
-`prepare_clocks` in its setup.
+These faults use a library that is preloaded into each node (`clock_shim.c`), so the scenario's setup must include
+`prepare_clocks`.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ class WallClock:
             control.write_bytes(bytes(_CONTROL.size))
 
     def variables(self) -> dict[str, str]:
-        """What the library reads from the environment."""
+        """Return the environment variables that the library reads."""
         return {"HOLDFAST_CLOCK_CONTROL": str(self._control.resolve())}
 
     def loaded(self) -> bool:
-        """Whether a process has taken the library up since the control file was made."""
+        """Return whether a process has loaded the library since the control file was created."""
         return bool(_CONTROL.unpack(self._control.read_bytes())[0] == _MAGIC)
 
     def set(self, *, offset_s: float = 0.0, drift_ppm: int = 0, since_ns: int = 0) -> None:
-        """Ahead by `offset_s` at once, and faster by `drift_ppm` millionths since this moment of CLOCK_MONOTONIC."""
+        """Offset the clock by `offset_s` now, and make it drift by `drift_ppm` from `since_ns` (CLOCK_MONOTONIC)."""
         with self._control.open("r+b") as file, mmap.mmap(file.fileno(), _CONTROL.size) as memory:
             struct.pack_into("=3q", memory, 8, round(offset_s * 1e9), drift_ppm, since_ns)
 
 
 def prepare_clocks(world: World) -> None:
-    """For a scenario's `setup`: have every node run with a wall clock that can be set wrong."""
+    """Preload the clock shim into every node. Use this in a scenario's `setup`."""
     library = compiled(SOURCE, world.folder / "tools")
     for node in world.cluster.nodes.values():
         preload(node.environment, library, clock_of(world, node.node_id).variables())
@@ -58,14 +58,13 @@ def clock_of(world: World, node_id: str) -> WallClock:
 
 @fault("clock of {target} wrong by {offset_s:+g} s", Capability.COMPILER)
 def wrong_clock(world: World, target: Target, offset_s: float) -> Injection:
-    """The wall clock jumps forward, or backward where it is negative, and goes on from there. Healed: it jumps back to
-    the right time."""
+    """Step the wall clock by `offset_s`, which may be negative. Healing restores the correct time."""
     return _set_wrong(world, target, offset_s=offset_s)
 
 
 @fault("clock of {target} wrong by {drift_ppm:+d} ppm", Capability.COMPILER)
 def drifting_clock(world: World, target: Target, drift_ppm: int) -> Injection:
-    """The wall clock goes at another rate: 1,000,000 ppm is twice as fast. Healed: it jumps to the right time."""
+    """Make the wall clock drift; 1,000,000 ppm doubles its rate. Healing restores the correct time."""
     return _set_wrong(world, target, drift_ppm=drift_ppm)
 
 

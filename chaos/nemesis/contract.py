@@ -1,4 +1,4 @@
-"""What a fault is."""
+"""The fault interface."""
 
 from __future__ import annotations
 
@@ -14,15 +14,18 @@ P = ParamSpec("P")
 
 
 def nothing() -> None:
-    """The healing of what needs none."""
+    """Do nothing. The default `heal` of a fault that needs no healing."""
 
 
 @dataclass
 class Injection:
     """A fault that was injected.
 
-    targets: the nodes it concerns. heal: undoes it; called once, also at the end of the run whatever happened, so it
-    may find the node killed or the link cut by another fault. details: JSON values for the history.
+    targets: the affected nodes.
+    heal: undoes the fault. It is called once, at the latest when the run ends for any reason, so it must tolerate a
+        node
+        that another fault killed or a link that another fault cut.
+    details: JSON values for the history.
     """
 
     targets: Sequence[str] = ()
@@ -32,10 +35,10 @@ class Injection:
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault as it stands in a scenario, with a name that can be read aloud ("isolate leader").
+    """A fault as declared in a scenario, with a readable name such as "isolate leader".
 
-    inject: does it, to whoever is the leader, a follower, ... at this moment. Raises FaultError when it cannot.
-    needs: capabilities of the host and machine (`hosts.contract.Capability`).
+    inject: injects the fault, resolving targets such as "leader" at that time. Raises FaultError on failure.
+    needs: the required capabilities of the host and machine (`hosts.contract.Capability`).
     """
 
     name: str
@@ -44,8 +47,9 @@ class Fault:
 
 
 def fault(name: str, *needs: str) -> Callable[[Callable[Concatenate[World, P], Injection]], Callable[P, Fault]]:
-    """Makes a function that does a fault one that scenarios call, without the world, to have that fault later. The
-    braces in `name` stand for its arguments.
+    """Turn an injection function into a `Fault` factory that scenarios call without the `world` argument.
+
+    `name` is a format string over the function's arguments.
 
         @fault("pause {target}")
         def pause(world: World, target: Target) -> Injection: ...
@@ -58,10 +62,10 @@ def fault(name: str, *needs: str) -> Callable[[Callable[Concatenate[World, P], I
 
         @functools.wraps(inject)
         def later(*args: P.args, **kwargs: P.kwargs) -> Fault:
-            given = signature.bind(None, *args, **kwargs)
-            given.apply_defaults()
-            said = {key: spoken(value) for key, value in given.arguments.items()}
-            return Fault(name.format(**said), lambda world: inject(world, *args, **kwargs), frozenset(needs))
+            bound = signature.bind(None, *args, **kwargs)
+            bound.apply_defaults()
+            formatted = {key: spoken(value) for key, value in bound.arguments.items()}
+            return Fault(name.format(**formatted), lambda world: inject(world, *args, **kwargs), frozenset(needs))
 
         return later
 
@@ -69,9 +73,9 @@ def fault(name: str, *needs: str) -> Callable[[Callable[Concatenate[World, P], I
 
 
 def spoken(value: Any) -> Any:
-    """A target, or another argument, as it stands in a fault's name."""
+    """Format a target or another argument for a fault's name."""
     return ", ".join(value) if isinstance(value, list | tuple) else value
 
 
 class FaultError(Exception):
-    """A fault could not be injected. The run fails: a fault that was silently skipped would make a pass a lie."""
+    """A fault could not be injected. The run fails, because skipping the fault could produce a false pass."""

@@ -1,7 +1,7 @@
-"""Damage to what a stopped node keeps: flipped bits in its log, its data or its snapshots.
+"""Data corruption: flipped bits in a stopped node's log, data or snapshots.
 
-RocksDB's files are distinguished by their names: *.log is the write-ahead log, *.sst the data. Which store they are of
-follows from the folder: `journal` (Raft's log) or `state`.
+In RocksDB, *.log files are the write-ahead log and *.sst files hold the data. The directory identifies the store:
+`journal` (the Raft log) or `state`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ PLACES = {
     "data": ("state/*.sst", "state/*.log"),
     "snapshot": ("state.copy/*", "state.receiving/*", "restore/*", "backup/*"),
 }
-"""Where the files of a kind are, in the data folder; the first pattern that has files counts."""
+"""Glob patterns for each kind of file, relative to the data directory. The first pattern that matches is used."""
 
 _ANSWERS_S = 20.0
 
@@ -31,11 +31,14 @@ _ANSWERS_S = 20.0
 def flipped_bits(
     world: World, target: Target, where: str = "data", *, bits: int = 1, rebuild: bool = True
 ) -> Injection:
-    """Kill the targets and flip bits in their files. They stay down until it is healed.
+    """Kill the targets and flip bits in their files. The nodes stay down until the fault is healed.
 
-    Healed: the node is started. It may refuse its files (exit code 70) or heal itself from its peers; a node that
-    refuses is rebuilt, as an operator would: emptied, started and unsealed. rebuild: false to leave that to the
-    scenario. where: a key of PLACES."""
+    Healing starts each node, which may reject its files (exit code 70) or recover from its peers. A node that rejects
+    its files is rebuilt as an operator would do it: wiped, started and unsealed.
+
+    where: a key of PLACES.
+    rebuild: if false, leave rebuilding to the scenario.
+    """
     targets = resolve(world, target)
     world.cluster.kill(*targets)
     rng = world.rng("flipped bits", where, *targets)
@@ -52,8 +55,10 @@ def flipped_bits(
 
 @fault("restore a snapshot with a flipped bit")
 def restore_damaged(world: World) -> Injection:
-    """An operator saves a snapshot, a bit of the file flips, and it is restored: that must be refused, and change
-    nothing. It is over when it returns."""
+    """Save a snapshot, flip a bit in it and try to restore it. The restore must be rejected and change nothing.
+
+    Needs no healing.
+    """
     file = world.folder / "damaged.hfsnap"
     with world.cluster.client(timeout_s=30.0) as client:
         client.snapshots.save(file)
@@ -68,8 +73,10 @@ def restore_damaged(world: World) -> Injection:
 
 
 def rebuilt(world: World, node_id: str) -> None:
-    """Start a node on an empty disk under its old name. A leader that has had acknowledgements of the old disk sends it
-    nothing (cluster/raft/DESIGN.md), so leadership moves."""
+    """Restart a node with an empty disk and the same id, then transfer leadership.
+
+    A leader that received acknowledgements from the old disk does not replicate to the node (cluster/raft/DESIGN.md).
+    """
     world.cluster.kill(node_id)
     world.cluster.wipe(node_id)
     world.cluster.start(node_id)
@@ -78,30 +85,30 @@ def rebuilt(world: World, node_id: str) -> None:
 
 
 def flip(files: Sequence[Path], bits: int, rng: Random) -> list[str]:
-    """Flip so many bits at random places of these files. Returns "file:byte" of each."""
+    """Flip `bits` bits at random offsets in these files. Return "file:offset" for each."""
     flipped = []
     for _ in range(bits):
         path = rng.choice(files)
         with path.open("r+b") as file:
-            at = rng.randrange(path.stat().st_size)
-            file.seek(at)
+            offset = rng.randrange(path.stat().st_size)
+            file.seek(offset)
             byte = file.read(1)[0] ^ (1 << rng.randrange(8))
-            file.seek(at)
+            file.seek(offset)
             file.write(bytes([byte]))
-        flipped.append(f"{path.name}:{at}")
+        flipped.append(f"{path.name}:{offset}")
     return flipped
 
 
 def _files(data_dir: Path, where: str) -> list[Path]:
     for pattern in PLACES[where]:
-        found = sorted(path for path in data_dir.glob(pattern) if path.is_file() and path.stat().st_size)
-        if found:
-            return found
-    raise FaultError(f"{data_dir} has no files of its {where}: there is nothing to damage yet")
+        files = sorted(path for path in data_dir.glob(pattern) if path.is_file() and path.stat().st_size)
+        if files:
+            return files
+    raise FaultError(f"{data_dir} has no {where} files to corrupt yet")
 
 
 def _starts(world: World, node_id: str) -> bool:
-    """Whether the node starts and is unsealed with what it has."""
+    """Return whether the node starts and unseals with its current files."""
     try:
         bring_back(world, [node_id])
     except Exception:  # noqa: BLE001  whatever it is: the node does not serve with these files

@@ -1,4 +1,4 @@
-"""The driver of `disk_shim.c`: controls it, and takes back what a node wrote and did not sync."""
+"""The driver for `disk_shim.c`: configures the shim and rolls back a node's unsynced writes."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _RECORD = struct.Struct("=3Q")  # struct undo_record
 
 
 class DiskShim:
-    """The shim of one node. Its folder holds the control file and the undo logs, outside of what it concerns."""
+    """One node's disk shim. The control file and undo logs are in `folder`, outside the intercepted directory."""
 
     def __init__(self, folder: Path, root: Path) -> None:
-        """root: the folder whose files are concerned; it need not exist yet."""
+        """Create the control file. `root` is the directory whose files are intercepted; it need not exist yet."""
         self.root = root.resolve()
         self._undo = folder / "undo"
         self._control = folder / "control"
@@ -31,7 +31,7 @@ class DiskShim:
             self._control.write_bytes(bytes(_CONTROL.size))
 
     def variables(self) -> dict[str, str]:
-        """What the library reads from the environment."""
+        """Return the environment variables that the library reads."""
         return {
             "HOLDFAST_DISK_ROOT": str(self.root),
             "HOLDFAST_DISK_CONTROL": str(self._control.resolve()),
@@ -39,31 +39,32 @@ class DiskShim:
         }
 
     def set(self, **values: int) -> None:
-        """Set fields of `struct control`; they hold at once."""
+        """Set fields of `struct control`. Changes take effect immediately."""
         with self._control.open("r+b") as file, mmap.mmap(file.fileno(), _CONTROL.size) as memory:
             for name, value in values.items():
                 struct.pack_into("=I", memory, 4 * _FIELDS.index(name), value)
 
     def loaded(self) -> bool:
-        """Whether a process has taken the shim up since the control file was made."""
+        """Return whether a process has loaded the shim since the control file was created."""
         return bool(_CONTROL.unpack(self._control.read_bytes())[0] == _MAGIC)
 
     def counters(self) -> dict[str, int]:
-        """How many syncs and writes there were, and how many were made to fail."""
+        """Return the counts of syncs and writes, and of injected failures."""
         return dict(zip(_COUNTERS, _CONTROL.unpack(self._control.read_bytes())[len(_FIELDS) :], strict=True))
 
     def lose_unsynced(self, *, keep: float = 0.0) -> dict[str, int]:
-        """What a power loss does, to a node that is not running: take back what was not synced.
+        """Simulate a power loss on a stopped node by rolling back its unsynced writes.
 
-        keep: the share of each file's unsynced writes, from the first on, that reached the disk all the same.
-        Returns how many writes were taken back, by file (relative to the root)."""
-        files = {(found.st_dev, found.st_ino): path for path, found in _regular_files(self.root)}
+        keep: the fraction of each file's unsynced writes, oldest first, that survives.
+        Returns the number of writes rolled back per file, keyed by path relative to the root.
+        """
+        files = {(stat.st_dev, stat.st_ino): path for path, stat in _regular_files(self.root)}
         lost: dict[str, int] = {}
         for log in sorted(self._undo.glob("*.undo")):
             device, _, inode = log.stem.partition("-")
             path = files.get((int(device), int(inode)))
-            if path is not None and (taken := _take_back(log, path, keep)):
-                lost[str(path.relative_to(self.root))] = taken
+            if path is not None and (count := _take_back(log, path, keep)):
+                lost[str(path.relative_to(self.root))] = count
             log.unlink()
         return lost
 
@@ -77,33 +78,33 @@ class _Undo:
 
 def _take_back(log: Path, path: Path, keep: float) -> int:
     records = _unsynced(log.read_bytes())
-    going = records[round(len(records) * keep) :]
-    if not going:
+    lost = records[round(len(records) * keep) :]
+    if not lost:
         return 0
     with path.open("r+b") as file:
-        for record in reversed(going):
+        for record in reversed(lost):
             if record.before:
                 file.seek(record.offset)
                 file.write(record.before)
                 file.flush()
             os.truncate(file.fileno(), record.size)
-    return len(going)
+    return len(lost)
 
 
 def _unsynced(log: bytes) -> list[_Undo]:
-    """The records that no sync has closed. One that is cut short at the end stands for a write that never came."""
+    """Return the undo records of unsynced writes. A truncated last record is ignored: its write never happened."""
     if len(log) < _HEADER.size:
         return []
     position, _failed, _epoch = _HEADER.unpack_from(log)
-    found: list[_Undo] = []
+    records: list[_Undo] = []
     while position + _RECORD.size <= len(log):
         offset, length, size = _RECORD.unpack_from(log, position)
         position += _RECORD.size
         if position + length > len(log):
             break
-        found.append(_Undo(offset, log[position : position + length], size))
+        records.append(_Undo(offset, log[position : position + length], size))
         position += length
-    return found
+    return records
 
 
 def _regular_files(root: Path) -> list[tuple[Path, os.stat_result]]:

@@ -1,7 +1,7 @@
-"""Faults on disks: syncs that fail, are slow or lie, writes that fail, power losses, which drop what was not synced.
+"""Disk faults: failing, slow or ineffective syncs, failing writes, and power loss, which discards unsynced data.
 
-They work through a library that is preloaded into each node (`disk_shim.c`, which says exactly what is modelled), so a
-scenario that uses them names `prepare_disks` in its setup. What it models concerns the node's data folder alone.
+These faults use a library that is preloaded into each node (`disk_shim.c` documents the model), so the scenario's
+setup must include `prepare_disks`. Only the node's data directory is affected.
 """
 
 from __future__ import annotations
@@ -23,24 +23,26 @@ from holdfast.chaos.world import World
 MIB = 1024 * 1024
 
 FILLING = "filling"
-"""The file that fills a data folder."""
+"""The name of the filler file in a data directory."""
 
 
 def prepare_disks(world: World) -> None:
-    """For a scenario's `setup`: have every node's data folder stand on a disk that can be made to misbehave."""
+    """Preload the disk shim into every node. Use this in a scenario's `setup`."""
     library = compiled(SOURCE, world.folder / "tools")
     for node in world.cluster.nodes.values():
         preload(node.environment, library, disk_of(world, node.node_id).variables())
 
 
 def disk_of(world: World, node_id: str) -> DiskShim:
-    """The disk of one node."""
+    """Return a node's disk shim."""
     return DiskShim(world.folder / "disks" / node_id, world.cluster.nodes[node_id].data_dir)
 
 
 def size_limited_disks(mebibytes: int) -> Callable[[World], None]:
-    """For a scenario's `setup`: have every node's data folder be a file system (tmpfs) of this size, in the harness's
-    own mount namespace, with which it goes."""
+    """Return a `setup` function that mounts a tmpfs of this size on every node's data directory.
+
+    The mounts are in the harness's mount namespace and are destroyed with it.
+    """
 
     def mount(world: World) -> None:
         if Capability.MOUNTS.value not in world.capabilities:
@@ -48,9 +50,9 @@ def size_limited_disks(mebibytes: int) -> Callable[[World], None]:
         for node in world.cluster.nodes.values():
             node.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             command = ["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m,mode=0700", "holdfast-chaos"]
-            made = subprocess.run([*command, str(node.data_dir)], capture_output=True, text=True, check=False)
-            if made.returncode != 0:
-                raise FaultError(f"{node.data_dir} cannot be mounted: {made.stderr.strip()}")
+            result = subprocess.run([*command, str(node.data_dir)], capture_output=True, text=True, check=False)
+            if result.returncode != 0:
+                raise FaultError(f"{node.data_dir} cannot be mounted: {result.stderr.strip()}")
 
     return mount
 
@@ -64,8 +66,10 @@ def _prepared(world: World, node_id: str) -> DiskShim:
 
 @fault("{what} on {target}", Capability.COMPILER)
 def _bad_disk(world: World, target: Target, what: str, settings: Mapping[str, int]) -> Injection:  # noqa: ARG001  its name
-    """Syncs and writes behave as `settings` says (fields of `struct control`), until it is healed. A node ends when a
-    sync or write of its stores fails: healed, it is started again and given shares."""
+    """Apply `settings` (fields of `struct control`) to the targets' syncs and writes.
+
+    A node exits when a sync or write to its stores fails; healing restarts and unseals it.
+    """
     targets = resolve(world, target)
     disks = [_prepared(world, node_id) for node_id in targets]
     for disk in disks:
@@ -81,8 +85,10 @@ def _bad_disk(world: World, target: Target, what: str, settings: Mapping[str, in
 
 @fault("power loss of {target}", Capability.COMPILER)
 def power_loss(world: World, target: Target, *, torn: bool = False) -> Injection:
-    """All targets lose power in the same moment: they are killed, and what they had written and not synced is gone, all
-    but a random share of it where `torn` is set. Healed: started again, and given shares."""
+    """Kill all targets simultaneously and discard their unsynced writes.
+
+    With `torn`, a random prefix of those writes survives. Healing restarts and unseals the nodes.
+    """
     targets = resolve(world, target)
     disks = {node_id: _prepared(world, node_id) for node_id in targets}
     world.cluster.kill(*targets)
@@ -96,9 +102,10 @@ def power_loss(world: World, target: Target, *, torn: bool = False) -> Injection
 
 @fault("disk full but for {left_mib} MiB on {target}", Capability.MOUNTS)
 def full_disk(world: World, target: Target, *, left_mib: int = 0) -> Injection:
-    """Fill the file system that the targets' data folders are on, which `size_limited_disks` made, but for
-    `left_mib`: without more, not a byte. Healed: the filling is removed, and nodes that ended are started again and
-    given shares."""
+    """Fill the targets' file systems, created by `size_limited_disks`, until only `left_mib` MiB are free.
+
+    Healing removes the filler file, and restarts and unseals nodes that exited.
+    """
     targets = resolve(world, target)
     fillings = [world.cluster.nodes[node_id].data_dir / FILLING for node_id in targets]
     for filling in fillings:
@@ -115,47 +122,53 @@ def full_disk(world: World, target: Target, *, left_mib: int = 0) -> Injection:
 
 
 def _fill(filling: Path, left: int) -> int:
-    """Take room until no more than `left` bytes are free; returns how many it has taken. There is never less: a node
-    that finds no room for a moment ends. Most of it is reserved and not written, or the nodes' own writes would wait
-    behind it."""
+    """Allocate space until at most `left` bytes are free, and return the number of bytes allocated.
+
+    Never overshoots, because a node exits if it runs out of space even briefly. Most of the space is preallocated
+    rather
+    than written, so that the nodes' own writes do not queue behind it.
+    """
     with filling.open("wb", buffering=0) as file:
-        if (room := _room(filling.parent) - left) > MIB:
-            os.posix_fallocate(file.fileno(), 0, room - MIB)  # the file system needs some for itself
+        if (free := _room(filling.parent) - left) > MIB:
+            os.posix_fallocate(file.fileno(), 0, free - MIB)  # leave space for file system metadata
             file.seek(0, os.SEEK_END)
-        while left and (room := _room(filling.parent)) > left:
-            file.write(bytes(min(MIB, room - left)))
-        piece = b"" if left else bytes(MIB)
-        while piece:
+        while left and (free := _room(filling.parent)) > left:
+            file.write(bytes(min(MIB, free - left)))
+        chunk = b"" if left else bytes(MIB)
+        while chunk:
             try:
-                file.write(piece)
+                file.write(chunk)
             except OSError as error:
                 if error.errno != errno.ENOSPC:
                     raise
-                piece = piece[: len(piece) // 2]
+                chunk = chunk[: len(chunk) // 2]
         return file.tell()
 
 
 def _room(folder: Path) -> int:
-    found = os.statvfs(folder)
-    return found.f_bavail * found.f_frsize
+    stats = os.statvfs(folder)
+    return stats.f_bavail * stats.f_frsize
 
 
 def failing_sync(target: Target) -> Fault:
-    """Every sync fails with an input/output error."""
+    """Make every sync fail with EIO."""
     return _bad_disk(target, "failing sync", {"sync_errno": errno.EIO})
 
 
 def slow_sync(target: Target, delay_ms: int) -> Fault:
-    """Every sync takes so much longer."""
+    """Delay every sync by `delay_ms`."""
     return _bad_disk(target, f"sync slower by {delay_ms} ms", {"sync_delay_ms": delay_ms})
 
 
 def lying_sync(target: Target) -> Fault:
-    """Every sync claims to have succeeded and keeps nothing. No store survives this and a power loss of a majority: it
-    is for seeing that the loss is noticed."""
+    """Make every sync report success without persisting anything.
+
+    No store survives this combined with a power loss on a majority. Use it to verify that the checkers detect data
+    loss.
+    """
     return _bad_disk(target, "lying sync", {"sync_lies": 1})
 
 
 def failing_writes(target: Target) -> Fault:
-    """Every write fails as on a full disk; for hosts that have no mounts of their own."""
+    """Make every write fail with ENOSPC. Simulates a full disk on hosts without private mounts."""
     return _bad_disk(target, "writes fail, no space left", {"write_errno": errno.ENOSPC})

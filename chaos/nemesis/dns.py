@@ -1,8 +1,7 @@
-"""DNS that lies: the names of nodes resolve to somebody else, or to nobody, as one node sees it.
+"""DNS faults: on the target, node names resolve to the wrong address or do not resolve.
 
-Nodes resolve names by /etc/hosts, of which each has its own where the host gives it mounts; what is written there holds
-for every later look-up, and connections that stand stay. Nodes must be dialled by their names (`names=True` of the
-host), or nothing is looked up.
+On hosts with private mounts, each node resolves names through its own /etc/hosts. A change affects later lookups but
+not established connections. Nodes must be advertised by name (the host's `names=True`), or no lookup happens.
 """
 
 from __future__ import annotations
@@ -17,13 +16,15 @@ from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
 
 NOWHERE = "192.0.2.1"
-"""An address that nobody has (RFC 5737)."""
+"""An address that is reserved for documentation (RFC 5737)."""
 
 
 @fault("DNS lies to {target}: {how}", Capability.MOUNTS)
 def lying_names(world: World, target: Target, how: str = "nowhere") -> Injection:
-    """What the targets find when they look other nodes up. how: "nowhere" (an address that nobody has), "unknown" (no
-    such name) or "swapped" (each node's name leads to the next node)."""
+    """Falsify the targets' lookups of other nodes.
+
+    how: "nowhere" (an unassigned address), "unknown" (no such name) or "swapped" (the next node's address).
+    """
     targets = resolve(world, target)
     healing = [_lie(world, node_id, how) for node_id in targets]
 
@@ -35,23 +36,23 @@ def lying_names(world: World, target: Target, how: str = "nowhere") -> Injection
 
 
 def lie(hosts: str, how: str) -> str:
-    """A hosts file that lies about all names but localhost."""
+    """Return the hosts file with every entry except localhost falsified."""
     lines = [line.split() for line in hosts.splitlines() if line.strip()]
-    true = [line for line in lines if "localhost" in line]
+    unchanged = [line for line in lines if "localhost" in line]
     others = [line for line in lines if "localhost" not in line]
     addresses = [line[0] for line in others]
-    real = {
+    wrong_addresses = {
         "nowhere": [NOWHERE] * len(others),
         "unknown": [],
         "swapped": [*addresses[1:], *addresses[:1]],
     }[how]
-    false = [[address, *line[1:]] for address, line in zip(real, others, strict=False)]
-    return "".join(" ".join(line) + "\n" for line in [*true, *false])
+    falsified = [[address, *line[1:]] for address, line in zip(wrong_addresses, others, strict=False)]
+    return "".join(" ".join(line) + "\n" for line in [*unchanged, *falsified])
 
 
 @fault("DNS lies to clients: {how}", Capability.MOUNTS)
 def lying_names_to_clients(world: World, how: str = "nowhere") -> Injection:  # noqa: ARG001
-    """What the harness's clients find when they look nodes up, in the enclosure's /etc/hosts."""
+    """Falsify the workload clients' lookups of nodes by editing the sandbox's /etc/hosts."""
     hosts = Path("/etc/hosts")
     if CLIENTS_NAME not in hosts.read_text():
         raise FaultError("/etc/hosts is this machine's own; run it where nodes have mounts of their own")
@@ -61,7 +62,7 @@ def lying_names_to_clients(world: World, how: str = "nowhere") -> Injection:  # 
 def _lie(world: World, node_id: str, how: str) -> Callable[[], None]:
     pid = world.cluster.nodes[node_id].pid
     if pid is None:
-        raise FaultError(f"{node_id} does not run, so nobody looks names up there")
+        raise FaultError(f"cannot inject a DNS fault: {node_id} is not running")
     seen, ours = Path(f"/proc/{pid}/root/etc/hosts"), Path("/etc/hosts")
     if seen.samefile(ours):
         raise FaultError(f"{node_id} has no /etc/hosts of its own; run it where nodes have mounts of their own")
@@ -69,8 +70,8 @@ def _lie(world: World, node_id: str, how: str) -> Callable[[], None]:
 
 
 def _lie_in(seen: Path, how: str) -> Callable[[], None]:
-    file = seen.open("r+")  # kept open: the node may have ended when this is healed
-    true = file.read()
+    file = seen.open("r+")  # stays open, because the node may have exited before the fault is healed
+    original = file.read()
 
     def write(text: str) -> None:
         file.seek(0)
@@ -78,10 +79,10 @@ def _lie_in(seen: Path, how: str) -> Callable[[], None]:
         file.write(text)
         file.flush()
 
-    write(lie(true, how))
+    write(lie(original, how))
 
     def undo() -> None:
-        write(true)
+        write(original)
         file.close()
 
     return undo

@@ -1,4 +1,4 @@
-"""Changes of the cluster in trouble: leadership that moves, members that go, come, or come back as they were."""
+"""Membership faults: leadership transfers, and members that are replaced, lag, are rolled back or are cloned."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from holdfast.client import Client, errors
 from holdfast.client.operator_results import Peer
 
 CHANGE_S = 60.0
-"""How long a change of the members may take, in seconds."""
+"""The timeout for a membership change, in seconds."""
 
 FILL_PATH = "chaos-filling"
-"""Where `leave_behind` writes so that the log is trimmed, in `secret/`."""
+"""The path under `secret/` that `leave_behind` writes to in order to force log trimming."""
 
 
 @fault("step down")
 def step_down(world: World) -> Injection:
-    """Have the leader hand leadership on, as an operator does. Where nobody can take it, the history says so."""
+    """Make the leader step down, as an operator would. If there is no successor, the history records that."""
     old = resolve(world, "leader")
     try:
         with world.cluster.client(*old, timeout_s=10.0) as client:
@@ -35,8 +35,11 @@ def step_down(world: World) -> Injection:
 
 @fault("replace {target}")
 def replace_member(world: World, target: Target) -> Injection:
-    """Replace a node by another one, as an operator does whose machine is gone: killed, removed from the cluster, its
-    disk destroyed; a node with a new id is made, joined and unsealed, and waited for until it votes and serves."""
+    """Replace a node, as an operator would after losing its machine.
+
+    The old node is killed, removed from the cluster and wiped. A node with a new id is created, joined and unsealed.
+    Returns once the new node is a voter and serves requests.
+    """
     (old,) = resolve(world, target)
     world.cluster.kill(old)
     _until_done(world, lambda client: client.raft.remove_peer(old), f"{old} was not removed")
@@ -64,10 +67,12 @@ def replace_member(world: World, target: Target) -> Injection:
 
 @fault("leave {target} behind")
 def leave_behind(world: World, target: Target = "follower") -> Injection:
-    """Kill a node, and write until the leader's log no longer reaches back to what it misses: it needs a snapshot then.
-    Healed: started and given shares; the snapshot is sent then, and what else happens meanwhile is up to the timeline.
+    """Kill a node, then write until the leader has trimmed the entries that the node lacks, so that it needs a
+    snapshot.
 
-    The scenario's `node_config` should set a small `raft.log_tail`, or this takes long."""
+    Healing restarts and unseals the node, which starts the snapshot transfer; the timeline can inject further faults
+    during it. Set a small `raft.log_tail` in the scenario's `node_config`, or this fault is slow.
+    """
     targets = resolve(world, target)
     peers = [_peer(world, node_id) for node_id in targets]
     index = min((peer.match_index for peer in peers if peer is not None), default=0)
@@ -86,7 +91,7 @@ def leave_behind(world: World, target: Target = "follower") -> Injection:
 
 @fault("take a disk image of {target}")
 def take_image(world: World, target: Target) -> Injection:
-    """Copy the disk of a node, as a backup of its machine does: it is stopped for that, and started again."""
+    """Stop a node, copy its disk as a machine backup would, and restart it."""
     targets = resolve(world, target)
     for node_id in targets:
         world.cluster.stop(node_id)
@@ -98,10 +103,11 @@ def take_image(world: World, target: Target) -> Injection:
 
 @fault("restore {target} from an old disk image")
 def restore_image(world: World, target: Target) -> Injection:
-    """Put the image that was taken of a node in place of its disk: it forgets what it voted and acknowledged since.
+    """Replace a node's disk with its earlier image, so that it loses its later votes and acknowledged entries.
 
-    Healed: started and given shares, and the leader hands leadership on: one that has had acknowledgements of what the
-    node forgot sends it nothing (cluster/raft/DESIGN.md)."""
+    Healing restarts and unseals the node and transfers leadership, because a leader does not replicate to a node that
+    lost entries it had acknowledged to that leader (cluster/raft/DESIGN.md).
+    """
     targets = resolve(world, target)
     for node_id in targets:
         image = _image(world, node_id)
@@ -120,8 +126,10 @@ def restore_image(world: World, target: Target) -> Injection:
 
 @fault("clone {target}")
 def clone(world: World, target: Target) -> Injection:
-    """Start a second copy of a node while the node runs, as when the image of a machine is started beside the machine.
-    Both have the same data and certificate and are unsealed; each has an address. Healed: the copy is gone."""
+    """Run a clone of a node alongside the original, as when a machine image is started twice.
+
+    Both are unsealed and have the same data and certificate, but different addresses. Healing removes the clone.
+    """
     (node_id,) = resolve(world, target)
     world.cluster.stop(node_id)
     copy_id = world.cluster.clone(node_id)
@@ -139,7 +147,7 @@ def _image(world: World, node_id: str) -> Path:
 
 
 def _next_id(node_ids: Sequence[str]) -> str:
-    """An id that was never used before."""
+    """Return an unused node id."""
     numbers = [int(match[1]) for node_id in node_ids if (match := re.fullmatch(r"node-(\d+)", node_id))]
     return f"node-{max(numbers, default=0) + 1}"
 
@@ -160,7 +168,7 @@ def _until_done(world: World, change: Callable[[Client], object], failure: str) 
         try:
             with world.cluster.client(timeout_s=10.0) as client:
                 change(client)
-        except (errors.AlreadyExists, errors.NotFound):  # an earlier attempt, whose answer did not come
+        except (errors.AlreadyExists, errors.NotFound):  # an earlier attempt succeeded, but its response was lost
             return True
         except errors.HoldfastError as error:
             last = f"{error.reason}: {error.message}"
@@ -168,7 +176,7 @@ def _until_done(world: World, change: Callable[[Client], object], failure: str) 
         return True
 
     if not world.until(attempt, CHANGE_S, every_s=0.5) and not world.stopping.is_set():
-        raise FaultError(f"{failure} within {CHANGE_S:.0f} s; the last answer was {last}")
+        raise FaultError(f"{failure} within {CHANGE_S:.0f} s; the last error was {last}")
 
 
 def _trimmed_beyond(world: World, index: int) -> bool:

@@ -1,4 +1,4 @@
-"""Faults of the network: partitions, bad links, flapping links, clients that are cut off."""
+"""Network faults: partitions, degraded links and flapping links."""
 
 from __future__ import annotations
 
@@ -13,34 +13,34 @@ from holdfast.chaos.world import World
 
 @fault("isolate {target}", Capability.DROP)
 def isolate(world: World, target: Target) -> Injection:
-    """Each of the nodes is alone; clients still reach it. `isolate("leader")`"""
+    """Cut each target off from all other nodes. Clients can still reach it."""
     nodes = resolve(world, target)
     return _cut(world, nodes, partitions.isolated(nodes, _everyone(world)))
 
 
 @fault("deafen {target}", Capability.DROP_ONEWAY)
 def deafen(world: World, target: Target) -> Injection:
-    """The nodes hear no other node, and are heard: an asymmetric partition."""
+    """Create an asymmetric partition: the targets can send to other nodes but cannot receive from them."""
     nodes = resolve(world, target)
     return _cut(world, nodes, partitions.deaf(nodes, _everyone(world)))
 
 
 @fault("silence {target}", Capability.DROP_ONEWAY)
 def silence(world: World, target: Target) -> Injection:
-    """The nodes are heard by no other node, and hear."""
+    """Create an asymmetric partition: the targets can receive from other nodes but cannot send to them."""
     nodes = resolve(world, target)
     return _cut(world, nodes, partitions.mute(nodes, _everyone(world)))
 
 
 @fault("part {target} from the rest", Capability.DROP)
 def part(world: World, target: Target) -> Injection:
-    """The nodes on one side, the others on the other: `part("minority")`; the leader is with the majority then."""
+    """Partition the targets from the other nodes. With `part("minority")`, the leader stays in the majority."""
     return _part(world, resolve(world, target))
 
 
 @fault("part leader with a minority", Capability.DROP)
 def part_leader_with_minority(world: World) -> Injection:
-    """The leader is on the smaller side of a split, with as many followers as that allows."""
+    """Partition the leader into the largest possible minority."""
     count = len(world.cluster.nodes)
     if count < 3:
         raise FaultError("a split with a majority needs three nodes")
@@ -49,7 +49,7 @@ def part_leader_with_minority(world: World) -> Injection:
 
 @fault("bridge", Capability.DROP)
 def bridge(world: World) -> Injection:
-    """Two halves, and one follower that reaches both."""
+    """Partition the cluster into two halves, with one follower that reaches both."""
     [middle] = resolve(world, "follower")
     others = [node for node in _everyone(world) if node != middle]
     half = len(others) // 2
@@ -58,33 +58,34 @@ def bridge(world: World) -> Injection:
 
 @fault("ring", Capability.DROP)
 def ring(world: World) -> Injection:
-    """Each node reaches its two neighbours only."""
+    """Partition the cluster so that each node reaches only its two neighbours."""
     nodes = _everyone(world)
     world.rng("ring", str(next(world.draws))).shuffle(nodes)
     return _cut(world, nodes, partitions.ring(nodes))
 
 
 def degrade(target: Target, *, outgoing_only: bool = False, **quality: float) -> Fault:
-    """Have the nodes' links to other nodes (both directions, or only from the nodes) treat packets badly:
-    `degrade("leader", delay_ms=200, jitter_ms=50, loss=0.02)`."""
-    wanted = Quality(**quality)
+    """Impair the links between the targets and other nodes, in both directions unless `outgoing_only` is set.
+
+    Example: `degrade("leader", delay_ms=200, jitter_ms=50, loss=0.02)`.
+    """
+    impairment = Quality(**quality)
 
     def inject(world: World) -> Injection:
         nodes = resolve(world, target)
-        out = {Link(node, other) for node in nodes for other in world.cluster.nodes if other != node}
-        links = out if outgoing_only else out | {Link(link.target, link.source) for link in out}
-        return Injection(nodes, world.links.shape(dict.fromkeys(links, wanted)), _details(links))
+        outgoing = {Link(node, other) for node in nodes for other in world.cluster.nodes if other != node}
+        links = outgoing if outgoing_only else outgoing | {Link(link.target, link.source) for link in outgoing}
+        return Injection(nodes, world.links.shape(dict.fromkeys(links, impairment)), _details(links))
 
-    packets = wanted.loss or wanted.duplicate or wanted.reorder or wanted.corrupt
-    said = ", ".join(f"{key} {value:g}" for key, value in quality.items())
+    packets = impairment.loss or impairment.duplicate or impairment.reorder or impairment.corrupt
+    description = ", ".join(f"{key} {value:g}" for key, value in quality.items())
     needs = frozenset({Capability.PACKETS if packets else Capability.DELAY})
-    return Fault(f"degrade {spoken(target)} ({said})", inject, needs)
+    return Fault(f"degrade {spoken(target)} ({description})", inject, needs)
 
 
 @fault("flapping links of {target}", Capability.DROP)
 def flapping(world: World, target: Target, *, down_s: float = 0.5, up_s: float = 1.0) -> Injection:
-    """The nodes' links to other nodes go down and come up again and again, in seconds of the scenario. Healed: they are
-    in order."""
+    """Repeatedly cut and restore the targets' links to other nodes until healed. Times are in scenario seconds."""
     nodes = resolve(world, target)
     links = partitions.isolated(nodes, _everyone(world))
     stop = threading.Event()
@@ -115,7 +116,7 @@ def _part(world: World, side: list[str]) -> Injection:
 
 
 def _cut(world: World, nodes: list[str], links: frozenset[Link]) -> Injection:
-    """Nothing arrives on these links until it is healed."""
+    """Drop all traffic on these links until the fault is healed."""
     return Injection(nodes, world.links.cut(links), _details(links))
 
 

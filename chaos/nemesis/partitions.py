@@ -1,4 +1,4 @@
-"""Which links a partition cuts: pure functions of the ends' names. A link is one direction."""
+"""Pure functions that compute which one-way links a partition cuts."""
 
 from __future__ import annotations
 
@@ -11,29 +11,31 @@ Links = frozenset[Link]
 
 
 def both_ways(pairs: Iterable[tuple[str, str]]) -> Links:
-    """Each pair cut in both directions."""
+    """Return the links in both directions for each pair."""
     return frozenset(link for a, b in pairs for link in (Link(a, b), Link(b, a)))
 
 
 def between(*groups: Sequence[str]) -> Links:
-    """Nobody reaches anybody of another group."""
-    return both_ways(pair for one, other in itertools.combinations(groups, 2) for pair in itertools.product(one, other))
+    """Return all links between different groups."""
+    return both_ways(
+        pair for group, other in itertools.combinations(groups, 2) for pair in itertools.product(group, other)
+    )
 
 
 def isolated(nodes: Sequence[str], everyone: Sequence[str]) -> Links:
-    """Each of these is alone."""
+    """Return all links to and from each of `nodes`."""
     return both_ways((node, other) for node in nodes for other in everyone if other != node)
 
 
 def bridge(middle: str, left: Sequence[str], right: Sequence[str]) -> Links:
-    """Two sides that do not reach each other, and one node that reaches both."""
+    """Return the links between `left` and `right`. `middle` still reaches both sides."""
     assert middle not in left
     assert middle not in right
     return between(left, right)
 
 
 def ring(nodes: Sequence[str]) -> Links:
-    """Each reaches its two neighbours only: every majority is another one."""
+    """Return all links except those between neighbours, so that each node sees a different majority."""
     count = len(nodes)
     return both_ways(
         (nodes[i], nodes[j]) for i, j in itertools.combinations(range(count), 2) if min(j - i, count - (j - i)) > 1
@@ -41,10 +43,10 @@ def ring(nodes: Sequence[str]) -> Links:
 
 
 def deaf(nodes: Sequence[str], everyone: Sequence[str]) -> Links:
-    """These hear nobody, and are heard."""
+    """Return the links from all other nodes to `nodes`."""
     return frozenset(Link(other, node) for node in nodes for other in everyone if other not in nodes)
 
 
 def mute(nodes: Sequence[str], everyone: Sequence[str]) -> Links:
-    """These are heard by nobody, and hear."""
+    """Return the links from `nodes` to all other nodes."""
     return frozenset(Link(node, other) for node in nodes for other in everyone if other not in nodes)

@@ -1,4 +1,4 @@
-"""Small C libraries of the harness's own, preloaded into a node's process and controlled through a mapped file."""
+"""Builds and preloads the harness's C shims, which are controlled through a memory-mapped file."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from holdfast.chaos.nemesis.contract import FaultError
 
 
 def compiled(source: Path, folder: Path) -> Path:
-    """The library made of a source file, in this folder; it is made once. Raises FaultError."""
+    """Compile a source file into a shared library in `folder`, unless it exists, and return its path.
+
+    Raises FaultError.
+    """
     library = folder / f"{source.stem}.so"
     if library.exists():
         return library
@@ -19,20 +22,20 @@ def compiled(source: Path, folder: Path) -> Path:
         raise FaultError("this fault needs a C compiler: install gcc, or leave the scenario out")
     folder.mkdir(parents=True, exist_ok=True)
     partial = library.with_suffix(".partial")
-    made = subprocess.run(
+    result = subprocess.run(
         [compiler, "-shared", "-fPIC", "-O2", "-o", str(partial), str(source), "-ldl", "-pthread"],
         capture_output=True,
         text=True,
         check=False,
     )
-    if made.returncode != 0:
-        raise FaultError(f"{source.name} does not compile: {made.stderr.strip()[:500]}")
+    if result.returncode != 0:
+        raise FaultError(f"{source.name} does not compile: {result.stderr.strip()[:500]}")
     partial.replace(library)
     return library
 
 
 def preload(environment: dict[str, str], library: Path, variables: dict[str, str]) -> None:
-    """Add a library, and what it reads, to a node's environment; from its next start on it is there."""
+    """Add a library and its variables to a node's environment. Takes effect when the node next starts."""
     others = [part for part in environment.get("LD_PRELOAD", "").split(":") if part and part != str(library)]
     environment["LD_PRELOAD"] = ":".join([*others, str(library.resolve())])
     environment.update(variables)

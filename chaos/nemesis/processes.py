@@ -1,4 +1,4 @@
-"""Faults on whole processes: killed, stopped as by a debugger or a stalled machine, restarted one by one."""
+"""Process faults: kill, permanent loss, pause and rolling restart."""
 
 from __future__ import annotations
 
@@ -10,23 +10,23 @@ from holdfast.chaos.world import World
 from holdfast.client import errors
 
 STEADY_S = 60.0
-"""How long a rolling restart waits for the cluster before it goes on to the next node, in seconds."""
+"""How long a rolling restart waits for a restarted node to catch up, in seconds."""
 
 
 def bring_back(world: World, targets: Sequence[str], *, unseal: bool = True) -> None:
-    """Start those that do not run, all of them before any is given shares: a quorum may be among them."""
+    """Start the stopped targets, then unseal them. All are started first, because quorum may depend on them."""
     for node_id in targets:
         if not world.cluster.nodes[node_id].running:
             world.cluster.start(node_id)
     if unseal:
-        world.cluster.wait_listening(targets)  # which takes a busy machine longer than a client tries
+        world.cluster.wait_listening(targets)  # on a busy machine, startup outlasts the client's retries
         for node_id in targets:
             world.cluster.unseal(node_id)
 
 
 @fault("kill -9 {target}")
 def kill(world: World, target: Target, *, unseal: bool = True) -> Injection:
-    """SIGKILL to all targets in the same moment. Healed: started again, and given shares unless asked otherwise."""
+    """Send SIGKILL to all targets simultaneously. Healing restarts them and, with `unseal`, unseals them."""
     targets = resolve(world, target)
     world.cluster.kill(*targets)
     return Injection(targets, lambda: bring_back(world, targets, unseal=unseal))
@@ -34,18 +34,18 @@ def kill(world: World, target: Target, *, unseal: bool = True) -> Injection:
 
 @fault("lose {target}")
 def lose(world: World, target: Target) -> Injection:
-    """The machines are gone for good, disks and all, and nobody removes them from the cluster. Nothing heals it."""
+    """Destroy the targets and their disks permanently, without removing them from the cluster membership."""
     targets = resolve(world, target)
     world.cluster.kill(*targets)
     for node_id in targets:
         world.cluster.wipe(node_id)
         world.cluster.forget(node_id)
-    return Injection(targets, lambda: None)  # so that it holds to the end
+    return Injection(targets, lambda: None)  # keeps the fault active until the run ends
 
 
 @fault("pause {target}")
 def pause(world: World, target: Target) -> Injection:
-    """SIGSTOP: the process stands still, its connections stay open. Healed: SIGCONT."""
+    """Suspend the targets with SIGSTOP; their connections stay open. Healing sends SIGCONT."""
     targets = resolve(world, target)
     for node_id in targets:
         world.cluster.pause(node_id)
@@ -59,15 +59,21 @@ def pause(world: World, target: Target) -> Injection:
 
 @fault("rolling restart")
 def rolling_restart(world: World) -> Injection:
-    """Restart every node, as an upgrade does: one at a time, gracefully, the leader last, each back and unsealed before
-    the next one goes. It is over when it returns."""
+    """Restart all nodes gracefully, one at a time and the leader last, as in an upgrade.
+
+    Each node is unsealed and caught up before the next is stopped. Returns when all nodes have been restarted.
+    """
     return restart_each(world)
 
 
 def restart_each(
     world: World, while_down: Callable[[str], None] = lambda _: None, when_back: Callable[[], object] = lambda: None
 ) -> Injection:
-    """while_down: what is done to a node before it is started again. when_back: what is done before the next one."""
+    """Restart the nodes one at a time, the leader last.
+
+    while_down: called with the id of each node while it is stopped.
+    when_back: called after each node has caught up.
+    """
     leader = resolve(world, "leader")
     targets = [*(node_id for node_id in resolve(world, "all") if node_id not in leader), *leader]
     for node_id in targets:
@@ -79,13 +85,13 @@ def restart_each(
         if not world.until(lambda node_id=node_id: caught_up(world, node_id), STEADY_S):  # type: ignore[misc]
             if world.stopping.is_set():
                 break
-            raise FaultError(f"{node_id} was not back within {STEADY_S:.0f} s of its restart: see its log")
+            raise FaultError(f"{node_id} did not catch up within {STEADY_S:.0f} s of its restart: see its log")
         when_back()
     return Injection(targets, lambda: bring_back(world, targets))
 
 
 def caught_up(world: World, node_id: str) -> bool:
-    """Whether the node answers a read that waits for everything that was acknowledged before."""
+    """Return whether the node serves a linearizable read."""
     try:
         with world.cluster.client(node_id, timeout_s=2.0) as client:
             client.logical.read("auth/token/lookup-self")

@@ -1,4 +1,4 @@
-"""The people's part under fault: new unseal keys (rekey) while the cluster is in trouble."""
+"""Operator key changes during faults: rekey and key rotation."""
 
 from __future__ import annotations
 
@@ -11,13 +11,15 @@ from holdfast.client import Client, errors
 from holdfast.client.key_results import NewShares
 
 REKEY_S = 90.0
-"""How long the holders of the shares go on trying, in seconds."""
+"""How long a rekey is retried, in seconds."""
 
 
 @fault("rekey")
 def rekey(world: World) -> Injection:
-    """Share holders replace the unseal keys, with verification, starting anew whenever it fails on the way. The cluster
-    is unsealed with the new ones from then on. It is over when it returns."""
+    """Replace the unseal key shares, with verification, restarting the rekey after any failure.
+
+    Returns when the rekey is complete. The harness then unseals nodes with the new shares.
+    """
     attempts = 0
     last = ""
 
@@ -33,41 +35,42 @@ def rekey(world: World) -> Injection:
         return True
 
     if not world.until(attempt, REKEY_S, every_s=0.5) and not world.stopping.is_set():
-        raise FaultError(f"there were no new unseal keys within {REKEY_S:.0f} s; the last answer was {last}")
+        raise FaultError(f"the rekey did not complete within {REKEY_S:.0f} s; the last error was {last}")
     return Injection(details={"attempts": attempts, "last_failure": last})
 
 
 @fault("rotate")
 def rotate(world: World) -> Injection:
-    """A new key term encrypts from then on. It is over when it returns."""
+    """Rotate the encryption key to a new term. Needs no healing."""
     try:
         with world.cluster.client(timeout_s=30.0) as client:
             return Injection(details={"term": client.keys.rotate().term})
     except errors.HoldfastError as error:
-        raise FaultError(f"there was no new key term: {error.reason}") from error
+        raise FaultError(f"key rotation failed: {error.reason}") from error
 
 
 def rekeyed(client: Client, shares: Sequence[str]) -> Sequence[str]:
-    """The shares in force after a rekey, which these shares permit. Raises HoldfastError.
+    """Rekey using the current `shares` and return the new shares. Raises HoldfastError.
 
-    An answer that did not come leaves open which set is in force; the set's id shows it."""
-    before = client.keys.rekey_status()
-    if before.nonce or before.verification_nonce:
+    If a response is lost, the share set id shows which set is active.
+    """
+    status = client.keys.rekey_status()
+    if status.nonce or status.verification_nonce:
         client.keys.rekey_cancel()
-    nonce = client.keys.rekey_init(shares=len(shares), threshold=before.required, verify=True).nonce
-    made: Any = None
-    for share in shares[: before.required]:
-        made = client.keys.rekey_update(share, nonce)
-    assert isinstance(made, NewShares)
+    nonce = client.keys.rekey_init(shares=len(shares), threshold=status.required, verify=True).nonce
+    new_shares: Any = None
+    for share in shares[: status.required]:
+        new_shares = client.keys.rekey_update(share, nonce)
+    assert isinstance(new_shares, NewShares)
     try:
-        for share in made.shares[: made.threshold]:
-            _, in_force = client.keys.rekey_verify(share, made.verification_nonce)
-            if in_force:
+        for share in new_shares.shares[: new_shares.threshold]:
+            _, complete = client.keys.rekey_verify(share, new_shares.verification_nonce)
+            if complete:
                 break
     except errors.HoldfastError:
-        if _answered(lambda: client.keys.rekey_status().set_id) != made.set_id:
+        if _answered(lambda: client.keys.rekey_status().set_id) != new_shares.set_id:
             raise
-    return made.shares
+    return new_shares.shares
 
 
 def _answered(ask: Callable[[], str]) -> str:

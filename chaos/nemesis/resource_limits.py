@@ -1,4 +1,4 @@
-"""Limits of a running process: few open files, little memory. Set from outside, as a machine's limits would be met."""
+"""Resource exhaustion: lowers a running node's file descriptor or memory limit with prlimit."""
 
 from __future__ import annotations
 
@@ -17,10 +17,12 @@ _NUMBERS = {"open files": resource.RLIMIT_NOFILE, "address space": resource.RLIM
 
 @fault("{what} of {target} limited to {room:,} more")
 def _limited(world: World, target: Target, what: str, room: int) -> Injection:
-    """The soft limit of a resource is set to what the process uses at this moment, and `room` more. Healed: the limit
-    is what it was, and a node that ended of it is started again and given shares.
+    """Set a resource's soft limit to the process's current usage plus `room`.
 
-    what: "open files" (room in descriptors) or "address space" (room in bytes)."""
+    Healing restores the limit, and restarts and unseals nodes that exited.
+
+    what: "open files" (`room` in descriptors) or "address space" (`room` in bytes).
+    """
     targets = resolve(world, target)
     number = _NUMBERS[what]
     undo: list[Callable[[], None]] = []
@@ -28,7 +30,7 @@ def _limited(world: World, target: Target, what: str, room: int) -> Injection:
     for node_id in targets:
         pid = world.cluster.nodes[node_id].pid
         if pid is None:
-            raise FaultError(f"{node_id} does not run, so it has no limits")
+            raise FaultError(f"cannot set resource limits: {node_id} is not running")
         limits[node_id] = _used(pid, what) + room
         before = resource.prlimit(pid, number)
         resource.prlimit(pid, number, (limits[node_id], before[1]))
@@ -57,11 +59,13 @@ def _used(pid: int, what: str) -> int:
 
 
 def few_files(target: Target, room: int = 0) -> Fault:
-    """No descriptor beyond the highest in use and `room` more. The library of `disks.py` holds some that are very high,
-    under which there is room: the two do not go together."""
+    """Limit file descriptors to the highest one in use plus `room`.
+
+    Do not combine this with the disk shim, whose high-numbered descriptors leave many free below the limit.
+    """
     return _limited(target, "open files", room)
 
 
 def little_memory(target: Target, room: int = 1024 * 1024) -> Fault:
-    """No more than `room` bytes of address space beyond what is mapped."""
+    """Limit the address space to its current size plus `room` bytes."""
     return _limited(target, "address space", room)

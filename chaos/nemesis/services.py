@@ -1,7 +1,8 @@
-"""Services that nodes depend on, run by the harness, and made to die, hang or fail: an unseal provider (the encrypt and
-decrypt of Vault's transit engine) and a receiver of audit entries. Both speak HTTPS, certified by the cluster's CA.
+"""External services that the harness runs and can make stop, hang or fail.
 
-A scenario makes one, names its `setup` in its own, and takes the faults from it:
+There are two: an unseal provider (the encrypt and decrypt endpoints of Vault's transit engine) and an audit receiver.
+Both serve HTTPS with certificates from the cluster's CA. A scenario creates the service, lists its `setup`, and uses
+its methods as faults:
 
     PROVIDER = UnsealProvider()
     Scenario(..., setup=[PROVIDER.setup], timeline=[at(1, do("add", PROVIDER.add)), at(5, PROVIDER.gone())])
@@ -31,7 +32,7 @@ from holdfast.chaos.world import AUDIT_FILES, World
 from holdfast.client.local_node import daemon_command, free_ports
 
 Mode = Literal["serving", "hanging", "failing", "gone"]
-"""hanging: takes requests and never answers. failing: answers 503. gone: nothing listens."""
+"""hanging: accepts requests and never responds. failing: returns 503. gone: the port is closed."""
 
 HANG_S = 600.0
 
@@ -39,7 +40,7 @@ _BODY_BYTES_MAX = 32 * 1024 * 1024
 
 
 class Service:
-    """An HTTPS server where the clients are. Subclasses answer requests."""
+    """An HTTPS server in the harness process. Subclasses implement `answer`."""
 
     what = ""
 
@@ -54,7 +55,7 @@ class Service:
         self.requests = 0
 
     def setup(self, world: World) -> None:
-        """For a scenario's `setup`. Raises FaultError."""
+        """Issue a certificate and start listening. Use this in a scenario's `setup`. Raises FaultError."""
         self.close()
         self._mode = "serving"
         self._host = _own_address(world)
@@ -64,18 +65,18 @@ class Service:
             holdfastd("certs", "issue", str(certs), self.what, "--ip", self._host)
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._context.load_cert_chain(*files)
-        [self._port] = free_ports(1)  # one that no outgoing connection takes while nothing listens
+        [self._port] = free_ports(1)  # a port that no outgoing connection takes while the server is down
         self._listen()
 
     @property
     def address(self) -> str:
-        """Where nodes find it."""
+        """The URL that nodes connect to."""
         return f"https://{self._host}:{self._port}"
 
     def be(self, mode: Mode, *, to: frozenset[str] | None = None) -> None:
-        """Serve, or do not. to: the addresses of those whom it concerns; None for all."""
+        """Set the service's mode. `to` limits hanging to these client addresses; None means all clients."""
         self._mode, self._to = mode, to
-        self._changed.set()  # lets go of what hangs
+        self._changed.set()  # wakes hanging requests
         self._changed = threading.Event()
         if mode == "gone":
             self.close()
@@ -83,28 +84,28 @@ class Service:
             self._listen()
 
     def close(self) -> None:
-        """Listen no more. May be called again."""
+        """Stop listening. Idempotent."""
         if self._server is not None:
             self._server.shutdown()
             self._server.server_close()
             self._server = None
 
     def gone(self) -> Fault:
-        """Nothing listens."""
+        """Return a fault that closes the port."""
         return self._bad("gone", "gone")
 
     def hanging(self, target: Target = "all") -> Fault:
-        """Requests are taken and never answered; of some nodes only, where each has an address of its own."""
+        """Return a fault that makes requests hang. Targeting specific nodes requires a separate address per node."""
         if target == "all":
             return self._bad("hanging", "hangs")
         return self._bad("hanging", f"hangs for {spoken(target)}", target, Capability.NETNS)
 
     def failing(self) -> Fault:
-        """Requests are answered 503."""
+        """Return a fault that makes requests fail with 503."""
         return self._bad("failing", "fails")
 
     def _bad(self, mode: Mode, does: str, target: Target = "all", *needs: str) -> Fault:
-        """It does not serve, until it is healed. target: whom it does not serve; by default nobody."""
+        """Return a fault that sets `mode` until it is healed. `target` selects the affected nodes."""
 
         def inject(world: World) -> Injection:
             targets = resolve(world, target)
@@ -115,7 +116,7 @@ class Service:
         return Fault(f"{self.what} {does}", inject, frozenset(needs))
 
     def answer(self, path: str, body: bytes) -> tuple[int, object]:
-        """The status and the JSON body of an answer."""
+        """Handle a request and return the response's status and JSON body."""
         raise NotImplementedError
 
     def _listen(self) -> None:
@@ -147,7 +148,7 @@ class Service:
                 self.wfile.write(text)
 
             def handle(self) -> None:
-                with contextlib.suppress(OSError):  # the other end has gone, or speaks no TLS
+                with contextlib.suppress(OSError):  # the client disconnected or does not use TLS
                     super().handle()
 
             def finish(self) -> None:
@@ -155,14 +156,14 @@ class Service:
                     super().finish()
 
             def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
-                """Nothing."""
+                """Suppress request logging."""
 
         return Handler
 
     def _respond(self, path: str, body: bytes, host: str) -> tuple[int, object]:
-        """As `answer`; status 0: hang up. host: who asks."""
+        """Like `answer`, but apply the current mode. Status 0 closes the connection. `host` is the client's address."""
         self.requests += 1
-        changed = self._changed  # before the mode is looked at, so that no change is slept through
+        changed = self._changed  # read before the mode, so that no wakeup is missed
         while self._mode == "hanging" and (self._to is None or host in self._to):
             changed.wait(HANG_S)
             changed = self._changed
@@ -172,8 +173,10 @@ class Service:
 
 
 class UnsealProvider(Service):
-    """A transit engine with one key. A ciphertext names what it stands for in this process's memory: nothing is
-    encrypted, and nothing is kept."""
+    """A fake transit engine with one key.
+
+    A ciphertext is a handle to plaintext in this process's memory; nothing is encrypted or persisted.
+    """
 
     what = "chaos-transit"
     PROVIDER = "chaos"
@@ -183,7 +186,7 @@ class UnsealProvider(Service):
         self._kept: dict[str, tuple[str, str]] = {}
 
     def setup(self, world: World) -> None:
-        """See Service. Nodes may unseal themselves with it once it is added."""
+        """Start the service and configure it on every node. Nodes can auto-unseal with it after `add`."""
         super().setup(world)
         token_file = world.folder / "transit-token"
         token_file.touch(mode=0o600)
@@ -201,7 +204,7 @@ class UnsealProvider(Service):
             node.config_file.write_text(yaml.safe_dump(config, sort_keys=False))
 
     def add(self, world: World) -> Mapping[str, Any]:
-        """Somebody's action: have the root key wrapped by this provider too."""
+        """Add this seal provider, so that it also wraps the root key. Use this as an operator step."""
         with world.cluster.client(timeout_s=30.0) as client:
             client.seal_providers.add(
                 self.PROVIDER, type="transit", priority=1, parameters={"address": self.address, "key": "holdfast"}
@@ -209,14 +212,14 @@ class UnsealProvider(Service):
         return {"provider": self.PROVIDER}
 
     def answer(self, path: str, body: bytes) -> tuple[int, object]:
-        asked = json.loads(body)
-        aad = asked.get("associated_data", "")
+        request = json.loads(body)
+        aad = request.get("associated_data", "")
         if path == "/v1/transit/encrypt/holdfast":
             name = secrets.token_urlsafe(24)
-            self._kept[name] = asked["plaintext"], aad
+            self._kept[name] = request["plaintext"], aad
             return 200, {"data": {"ciphertext": f"vault:v1:{base64.b64encode(name.encode()).decode()}"}}
         if path == "/v1/transit/decrypt/holdfast":
-            name = base64.b64decode(asked["ciphertext"].rpartition(":")[2]).decode()
+            name = base64.b64decode(request["ciphertext"].rpartition(":")[2]).decode()
             plaintext, bound = self._kept.get(name, ("", ""))
             if plaintext and bound == aad:
                 return 200, {"data": {"plaintext": plaintext}}
@@ -225,7 +228,7 @@ class UnsealProvider(Service):
 
 
 class AuditReceiver(Service):
-    """Takes audit entries and keeps them in one file, which checkers find as evidence."""
+    """Appends received audit entries to a file that checkers use as evidence."""
 
     what = "chaos-audit"
 
@@ -243,7 +246,7 @@ class AuditReceiver(Service):
             files.append(str(self._file))
 
     def enable(self, world: World) -> Mapping[str, Any]:
-        """Somebody's action: record requests here."""
+        """Enable an HTTP audit device that sends to this receiver. Use this as an operator step."""
         options = {"uri": f"{self.address}/audit", "ca_file": str((certs_dir(world) / "ca.crt").resolve())}
         with world.cluster.client(timeout_s=30.0) as client:
             client.logical.write("sys/audit/chaos", {"type": "http", "options": options})
@@ -256,20 +259,22 @@ class AuditReceiver(Service):
 
 
 def certs_dir(world: World) -> Path:
-    """The folder of the cluster's CA and of the nodes' certificates."""
+    """Return the directory of the cluster's CA and node certificates."""
     node = next(iter(world.cluster.nodes.values()))
     return Path(yaml.safe_load(node.config_file.read_text())["cluster"]["tls"]["ca_file"]).parent
 
 
 def holdfastd(*arguments: str, environment: Mapping[str, str] | None = None) -> None:
     """Run a command of holdfastd. Raises FaultError."""
-    done = subprocess.run([*daemon_command(), *arguments], capture_output=True, text=True, check=False, env=environment)
-    if done.returncode != 0:
-        raise FaultError(f"holdfastd {arguments[0]} failed: {done.stderr.strip()[:500]}")
+    result = subprocess.run(
+        [*daemon_command(), *arguments], capture_output=True, text=True, check=False, env=environment
+    )
+    if result.returncode != 0:
+        raise FaultError(f"holdfastd {arguments[0]} failed: {result.stderr.strip()[:500]}")
 
 
 def _own_address(world: World) -> str:
-    """The address by which nodes reach this process: the one from which it would reach them."""
+    """Return the address at which nodes reach this process: the source address of its route to them."""
     node = next(iter(world.cluster.nodes.values()))
     host, _, port = node.api_address.rpartition(":")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:

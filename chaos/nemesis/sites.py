@@ -1,4 +1,4 @@
-"""What happens to a cluster that has a copy of itself in another one, and to the other one (`World.elsewhere`)."""
+"""Faults for a cluster that replicates to a second cluster (`World.elsewhere`)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PROMOTION_S = 60.0
 
 
 def elsewhere(suffered: Fault) -> Fault:
-    """A fault that the other cluster suffers: `elsewhere(kill("leader"))`."""
+    """Apply a fault to the second cluster: `elsewhere(kill("leader"))`."""
 
     def inject(world: World) -> Injection:
         return suffered.inject(replace(world, cluster=other(world)))
@@ -25,22 +25,22 @@ def elsewhere(suffered: Fault) -> Fault:
 
 @fault("part the sites", Capability.DROP)
 def part_sites(world: World) -> Injection:
-    """Neither cluster reaches the other one; clients reach both."""
+    """Partition the two clusters from each other. Clients still reach both."""
     pairs = [(here, there) for here in world.cluster.nodes for there in other(world).nodes]
     links = {link for here, there in pairs for link in (Link(here, there), Link(there, here))}
     return Injection(sorted(other(world).nodes), world.links.cut(links))
 
 
 def promote_the_other(world: World) -> Mapping[str, Any]:
-    """Somebody makes the other cluster the primary, with its shares."""
-    there = other(world)
-    with there.client(timeout_s=PROMOTION_S) as client:
-        promote(client, there.shares)
+    """Promote the second cluster to primary, using its unseal key shares."""
+    secondary = other(world)
+    with secondary.client(timeout_s=PROMOTION_S) as client:
+        promote(client, secondary.shares)
     return {}
 
 
 def other(world: World) -> Cluster:
-    """The other cluster. Raises FaultError where there is none."""
+    """Return the second cluster. Raises FaultError if the run has none."""
     if world.elsewhere is None:
-        raise FaultError("this run has one cluster: give the scenario the workload CopiedWrites, which makes another")
+        raise FaultError("this fault needs a second cluster; add the CopiedWrites workload, which creates one")
     return world.elsewhere

@@ -1,4 +1,4 @@
-"""Who a fault is for: words of a scenario, resolved at the moment of injection."""
+"""Fault targets: keywords such as "leader", resolved to node ids at injection time."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.chaos.world import World
 
 LEADER_WAIT_S = 20.0
-"""How long a fault on the leader waits for one, in seconds."""
+"""How long a fault that targets the leader waits for an election, in seconds."""
 
 Target = str | Sequence[str]
-"""A word, node ids with commas between them, or a sequence of node ids."""
+"""A keyword from WORDS, comma-separated node ids, or a sequence of node ids."""
 
 WORDS = ("leader", "follower", "followers", "one", "minority", "majority", "all")
 
 
 def resolve(world: World, target: Target) -> list[str]:
-    """The node ids that a word stands for, or the ids that were named.
+    """Return the node ids that a target refers to. Raises FaultError if there is no such node.
 
-    leader, follower (any one), followers (all of them), one (any node), minority and majority (the smallest majority;
-    the leader in it), all. Raises FaultError where there is no such node.
+    The keywords are leader, follower (a random follower), followers (all followers), one (a random node), minority,
+    majority (the smallest majority, including the leader) and all.
     """
     ids = sorted(world.cluster.nodes)
     rng = world.rng("target", str(next(world.draws)))
@@ -45,20 +45,20 @@ def resolve(world: World, target: Target) -> list[str]:
         }
         named = choices[target]
     if unknown := sorted(set(named) - set(ids)):
-        raise FaultError(f"there is no node {', '.join(unknown)}; there are {', '.join(ids)}")
+        raise FaultError(f"unknown node {', '.join(unknown)}; the nodes are {', '.join(ids)}")
     if not named:
         raise FaultError(f"a cluster of {len(ids)} has no {target}")
     return named
 
 
 def _leader(world: World) -> str:
-    found: list[str] = []
+    leaders: list[str] = []
 
     def look() -> bool:
         if (leader := world.cluster.leader()) is not None:
-            found.append(leader)
-        return bool(found)
+            leaders.append(leader)
+        return bool(leaders)
 
     if not world.until(look, LEADER_WAIT_S):
         raise FaultError(f"cannot target the leader: there was none for {LEADER_WAIT_S:.0f} s")
-    return found[-1]
+    return leaders[-1]
