@@ -1,1 +1,1 @@
-"""What the incident scenarios have in common: the models' timelines, and the steps that people take."""
+"""Shared parts of the incident scenarios: health checks, operator steps and measures."""

@@ -1,5 +1,8 @@
-"""Health checks as an operations team has them: a secret read again and again from where the applications are, by a new
-connection each time, and the metrics of every node. What they find wrong is an alarm, noted with its reason."""
+"""Health checks like those of an operations team.
+
+One check repeatedly reads a canary secret from the applications' network, on a new connection each time. Another
+scrapes every node's metrics. A failed check records an alarm and its reason in the history.
+"""
 
 from __future__ import annotations
 
@@ -15,20 +18,21 @@ from holdfast.chaos.world import World
 from holdfast.client.results import KvSecret
 
 MONITORING = "monitoring"
-"""The process of alarms: f = alarm, value = what is wrong."""
+"""The history process that records alarms, with f = "alarm" and the alarm's name as the value."""
 
-CLIENTS, CERTIFICATE = "clients are not served", "a certificate ends soon"
+CLIENTS, CERTIFICATE = "clients are not served", "a certificate expires soon"
 
 _EXPIRY = "holdfast_certificate_expiry_timestamp_seconds"
 _CANARY = "health/canary"
 
 
 class HealthChecks:
-    """every_s: between two checks.
-    failures: so many in a row are an alarm.
-    certificate_s: so is a certificate that ends within that.
-    alarms: False for checks that nobody made into one.
-    All times are real seconds.
+    """A workload that runs the health checks. All times are in real seconds.
+
+    every_s: the interval between checks.
+    failures: the number of consecutive failed reads that raises an alarm.
+    certificate_s: raise an alarm if a certificate expires within this time.
+    alarms: if false, run the checks but raise no alarms.
     """
 
     name = "health"
@@ -40,13 +44,12 @@ class HealthChecks:
         self._raised: dict[str, threading.Event] = {}
 
     def prepare(self, world: World) -> None:
-        """Write what is read."""
+        """Write the canary secret."""
         self._raised = {CLIENTS: threading.Event(), CERTIFICATE: threading.Event()}
         with world.cluster.client(timeout_s=30.0) as client:
             client.kv.put(_CANARY, {"v": "alive"})
 
     def run(self, world: World, stop: threading.Event) -> None:
-        """See Workload."""
         threads = [threading.Thread(target=check, args=(world, stop)) for check in (self._reads, self._certificates)]
         for thread in threads:
             thread.start()
@@ -54,43 +57,43 @@ class HealthChecks:
             thread.join()
 
     def finish(self, world: World) -> None:
-        """Nothing to do."""
+        """Do nothing."""
 
     def expect(self) -> None:
-        """Alarms from now on are new ones. For steps that go before `waits`."""
+        """Clear the raised alarms, so that a later `waits` waits for a new alarm."""
         for event in self._raised.values():
             event.clear()
 
     def waits(self, what: str, timeout_s: float) -> Any:
-        """An action: waits for an alarm. Raises FaultError when there is none."""
+        """Return an action that waits for an alarm and raises FaultError on timeout."""
 
         def wait(world: World) -> Mapping[str, Any]:
             began = world.history.elapsed_s()
             if not self._raised[what].wait(timeout_s):
                 raise FaultError(f"no alarm within {timeout_s:g} s: {what}")
-            found = next(e for e in reversed(world.history.entries) if e.f == "alarm" and e.value == what)
-            return {"said": f"{what}: {found.details['why']}", "waited_s": round(world.history.elapsed_s() - began, 2)}
+            alarm = next(e for e in reversed(world.history.entries) if e.f == "alarm" and e.value == what)
+            return {"said": f"{what}: {alarm.details['why']}", "waited_s": round(world.history.elapsed_s() - began, 2)}
 
         return wait
 
     def _reads(self, world: World, stop: threading.Event) -> None:
-        wrong = 0
+        consecutive_failures = 0
         while not stop.wait(self.every_s):
             invoke = world.history.invoke("health", "check", key=_CANARY)
-            found = ask(world.history, invoke, lambda: _canary(world), writes=False, told=lambda _: {})
-            wrong = 0 if found is not None else wrong + 1
-            if wrong >= self.failures:
+            secret = ask(world.history, invoke, lambda: _canary(world), writes=False, told=lambda _: {})
+            consecutive_failures = 0 if secret is not None else consecutive_failures + 1
+            if consecutive_failures >= self.failures:
                 self._alarm(world, CLIENTS, _error_of(world, invoke))
 
     def _certificates(self, world: World, stop: threading.Event) -> None:
         while not stop.wait(self.every_s):
             for node in list(world.cluster.nodes.values()):
                 try:
-                    found = scrape(world, node)
+                    metrics = scrape(world, node)
                 except OSError:
                     continue
                 left_s = (
-                    min((v for k, v in found.items() if k.startswith(_EXPIRY)), default=1e12) - world.clock.wall_s()
+                    min((v for k, v in metrics.items() if k.startswith(_EXPIRY)), default=1e12) - world.clock.wall_s()
                 )
                 if left_s < self.certificate_s:
                     self._alarm(world, CERTIFICATE, f"of {node.node_id}, in {left_s:.0f} s", node=node.node_id)

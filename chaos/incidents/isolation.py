@@ -1,7 +1,7 @@
-"""The clients that a network update cut off (Tesla, November 2022): its timeline, and ours.
+"""Shared steps and measures for replaying the network isolation incident at Tesla (November 2022).
 
-The network's rules are network rules of the cluster; the administrators' network is the nodes' own, which the update
-allows; the applications are elsewhere. DNS is what the applications find when they look nodes up.
+The cluster's network rules model the incident's network update. Administrators work on the nodes' network, which the
+update allows; applications are on another network. DNS changes affect the applications' lookups of nodes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from holdfast.client.cli.operator.keys import decode_token
 MINUTE_S = 60.0
 RULE = "private-endpoint"
 MACHINE = "node-1"
-"""Where administrators work."""
+"""The node from whose address administrators run commands."""
 
 REQUESTS = frozenset({"audited"})
 APPLICATIONS = Audited(clients=3, rate=6.0)
@@ -37,7 +37,7 @@ REASON = "the network update cut the applications off"
 
 
 def holdfast(world: World, *arguments: str) -> Any:
-    """A command on the machine of a node, that is from its address; what it says, as JSON. Raises FaultError."""
+    """Run a `holdfast` command from a node's address and return its JSON output. Raises FaultError."""
     node = world.cluster.nodes[MACHINE]
     environment = {
         **os.environ,
@@ -46,19 +46,19 @@ def holdfast(world: World, *arguments: str) -> Any:
         "HOLDFAST_TOKEN": world.cluster.token,
     }
     command = [*node.place, sys.executable, "-m", "holdfast.client.cli.main", *arguments, "-format=json"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, env=environment)
-    if done.returncode != 0:
-        raise FaultError(f"holdfast {' '.join(arguments[:2])} failed: {done.stderr.strip()[:300]}")
-    return json.loads(done.stdout) if done.stdout.strip() else {}
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, env=environment)
+    if result.returncode != 0:
+        raise FaultError(f"holdfast {' '.join(arguments[:2])} failed: {result.stderr.strip()[:300]}")
+    return json.loads(result.stdout) if result.stdout.strip() else {}
 
 
 def nodes_only(world: World) -> list[str]:
-    """The nodes' own addresses, as flags of `network-rule write`."""
+    """Return the nodes' addresses as `-cidr` flags for `network-rule write`."""
     return [f"-cidr={_host(node.api_bind)}/32" for node in world.cluster.nodes.values()]
 
 
 def writes_rule(who: str, does: str, path: str, *, enforced: bool) -> Fault:
-    """Somebody writes the rule that lets the private addresses in and nobody else."""
+    """Return a step that writes a rule which allows only the nodes' addresses."""
 
     def write(world: World) -> Mapping[str, Any]:
         flags = ["-enforce", "-force"] if enforced else []
@@ -69,24 +69,24 @@ def writes_rule(who: str, does: str, path: str, *, enforced: bool) -> Fault:
 
 
 def reads_report(who: str) -> Fault:
-    """`network-rule report`, asked of every node."""
+    """Return a step that runs `network-rule report` and sums the results of all nodes."""
 
     def read(world: World) -> Mapping[str, Any]:
-        refused: dict[str, int] = {}
+        rejected: dict[str, int] = {}
         for node in holdfast(world, "network-rule", "report")["nodes"]:
             for rule in node["rules"]:
                 for network, count in rule["networks"].items():
-                    refused[network] = refused.get(network, 0) + count
-        if not refused:
-            raise FaultError("the report of the staged rule shows nobody")
-        networks = ", ".join(f"{network} ({count} requests)" for network, count in sorted(refused.items()))
-        return {"said": f"the rule would refuse {networks}"}
+                    rejected[network] = rejected.get(network, 0) + count
+        if not rejected:
+            raise FaultError("the staged rule's report lists no rejected clients")
+        networks = ", ".join(f"{network} ({count} requests)" for network, count in sorted(rejected.items()))
+        return {"said": f"the rule would reject {networks}"}
 
     return person(who, "reads what the staged rule would refuse", read, needs=["netns"])
 
 
 def promotes(who: str) -> Fault:
-    """The rule is enforced, against what the report says."""
+    """Return a step that enforces the staged rule despite its report."""
 
     def promote(world: World) -> Mapping[str, Any]:
         holdfast(world, "network-rule", "promote", RULE, "-force")
@@ -96,17 +96,17 @@ def promotes(who: str) -> Fault:
 
 
 def removes(who: str, does: str) -> Fault:
-    """The rule is taken away, from an address that it allows."""
+    """Return a step that removes the rule, from an address that the rule allows."""
 
     def remove(world: World) -> Mapping[str, Any]:
         holdfast(world, "network-rule", "remove", RULE, "-yes", "-force")
-        return {"said": "everybody is let in"}
+        return {"said": "all clients are allowed"}
 
     return person(who, does, remove, needs=["netns"])
 
 
 def break_glass() -> Fault:
-    """Share holders make a root token and open access, from an address that the rules refuse."""
+    """Return a step in which share holders generate a root token and open break-glass access from a blocked address."""
 
     def open_access(world: World) -> Mapping[str, Any]:
         with world.cluster.client(token="", timeout_s=20.0) as client:
@@ -122,7 +122,10 @@ def break_glass() -> Fault:
 
 
 def mends_rule(who: str) -> Fault:
-    """While access is open, from the applications' side: the rule allows their network too, and access is closed."""
+    """Return a step that allows the applications' network in the rule and then closes break-glass access.
+
+    The step runs from the applications' network, while break-glass access is open.
+    """
 
     def mend(world: World) -> Mapping[str, Any]:
         cidrs = [*(f"{_host(node.api_bind)}/32" for node in world.cluster.nodes.values()), "10.77.0.0/24"]
@@ -137,7 +140,7 @@ def mends_rule(who: str) -> Fault:
 
 
 def alarm(text: str, *, after: Finder) -> Finder:
-    """The first alarm after something; the text may name the reason as {why}."""
+    """Return a finder for the first alarm after `after`. `text` may include the alarm's reason as {why}."""
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         began = after(entries)
@@ -152,7 +155,7 @@ def alarm(text: str, *, after: Finder) -> Finder:
 
 
 def out(entries: Sequence[Entry]) -> list[tuple[int, int]]:
-    """When applications were not served, in ns: from the first of their requests that failed to the next one done."""
+    """Return the applications' outages as (start, end) in ns, from the first failed request to the next success."""
     spans: list[tuple[int, int]] = []
     since: int | None = None
     for entry in entries:
@@ -167,41 +170,41 @@ def out(entries: Sequence[Entry]) -> list[tuple[int, int]]:
 
 
 def longest_out_s(entries: Sequence[Entry]) -> float:
-    """The longest time without a request of an application that was done, in real seconds."""
+    """Return the duration of the longest application outage, in real seconds."""
     return round(max((end - begin for begin, end in out(entries)), default=0) / 1e9, 2)
 
 
 def out_s(entries: Sequence[Entry]) -> float:
-    """All of these times together."""
+    """Return the total duration of application outages, in real seconds."""
     return round(sum(end - begin for begin, end in out(entries)) / 1e9, 2)
 
 
 @dataclass(frozen=True)
 class WhoBrokeTheGlass:
-    """Who opened access, as the audit logs have it."""
+    """Reports who opened break-glass access, according to the audit logs."""
 
     name: str = "break_glass_used_by"
 
     def measure(self, entries: Sequence[Entry], evidence: Evidence) -> float | int | str | None:  # noqa: ARG002
-        """See Measure."""
         users = {
             f"{line.get('auth', {}).get('display_name') or 'unknown'} from {_address(line)}"
             for line in _audited(evidence)
-            if line.get("type") == "response" and line.get("request", {}).get("path") == "sys/network-rules/break-glass"
-            and line["request"].get("operation") == "update" and not line.get("error")
-        }  # fmt: skip
+            if line.get("type") == "response"
+            and line.get("request", {}).get("path") == "sys/network-rules/break-glass"
+            and line["request"].get("operation") == "update"
+            and not line.get("error")
+        }
         reasons = {line["data"]["reason"] for line in _audited(evidence) if line.get("event") == "break_glass_open"}
         return f"{', '.join(sorted(users))}: {', '.join(sorted(reasons))}" if users else "nobody"
 
 
 @dataclass(frozen=True)
 class BreakGlassAudited:
-    """That access was opened, and that it was closed, stands in the audit logs, with the reason."""
+    """Checks that the audit logs record the opening of break-glass access, with its reason, and its closing."""
 
     name: str = "break-glass-audited"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         events = [line for line in _audited(evidence) if "break_glass" in str(line.get("event", ""))]
         opened = [line for line in events if line["event"] == "break_glass_open" and line["data"]["reason"] == REASON]
         ended = [line for line in events if line["event"] == "break_glass_ended"]

@@ -1,4 +1,4 @@
-"""What people do in an incident, as steps that say who did what, and the figures of it. No share leaves a step."""
+"""Operator steps for incident scenarios, and measures of them. Steps never record unseal key shares."""
 
 from __future__ import annotations
 
@@ -17,30 +17,32 @@ PERSON = "person"
 
 
 def person(who: str, does: str, action: Callable[[World], Mapping[str, Any]], *, needs: Sequence[str] = ()) -> Fault:
-    """Somebody's step: in the history with who did it and what came of it (`said` of what the action returns)."""
+    """Return an operator step. The history records who performed it and the action's result (its `said` field)."""
     return do(f"{who} {does}", lambda world: {PERSON: who, **action(world)}, needs=needs)
 
 
 def mistyped(share: str) -> str:
-    """The share with one character wrong."""
-    place = len(share) // 2
-    return share[:place] + ("A" if share[place] != "A" else "B") + share[place + 1 :]
+    """Return the share with one character changed."""
+    index = len(share) // 2
+    return share[:index] + ("A" if share[index] != "A" else "B") + share[index + 1 :]
 
 
 def gives_share(holder: int, *nodes: str, wrong: bool = False, cluster: bool = False) -> Fault:
-    """Share holder number `holder` (from 1) gives a share to each of the nodes; `wrong`: mistyped, and told so.
+    """Return a step in which share holder number `holder` (starting at 1) submits a share to each node.
 
-    cluster: to the first node, for all (`operator unseal -cluster`)."""
+    wrong: mistype the share and expect it to be rejected.
+    cluster: submit the share for the whole cluster (`operator unseal -cluster`).
+    """
 
     def give(world: World) -> Mapping[str, Any]:
         share = world.cluster.shares[holder - 1]
         if wrong:
             share = mistyped(share)
-        said: list[str] = []
+        results: list[str] = []
         for node_id in nodes:
             with world.cluster.client(node_id, timeout_s=20.0) as client:
-                said.append(f"{node_id}: {_given(client.sys, share, wrong=wrong, cluster=cluster)}")
-        return {"inputs": len(nodes), "said": "; ".join(said)}
+                results.append(f"{node_id}: {_given(client.sys, share, wrong=wrong, cluster=cluster)}")
+        return {"inputs": len(nodes), "said": "; ".join(results)}
 
     to = nodes[0] if len(nodes) == 1 else f"{nodes[0]} to {nodes[-1]}"
     does = f"{'mistypes a share' if wrong else 'gives a share'} to {to}{' for all nodes' if cluster else ''}"
@@ -52,15 +54,15 @@ def _given(sys: Any, share: str, *, wrong: bool, cluster: bool) -> str:
         status = sys.unseal_cluster(share).status if cluster else sys.unseal(share)
     except errors.HoldfastError as error:
         if not wrong:
-            raise FaultError(f"a right share was refused: {type(error).__name__}: {error}") from error
+            raise FaultError(f"a valid share was rejected: {type(error).__name__}: {error}") from error
         return "refused as mistyped" if isinstance(error, errors.ShareRejected) else type(error).__name__
     if wrong:
-        raise FaultError("a mistyped share was taken")
+        raise FaultError("a mistyped share was accepted")
     return "unsealed" if not status.sealed else f"{status.progress} of {status.threshold}"
 
 
 def begins_anew(who: str, *nodes: str) -> Fault:
-    """What was given so far is forgotten (`operator unseal -reset`)."""
+    """Return a step that discards the shares submitted so far (`operator unseal -reset`)."""
 
     def reset(world: World) -> Mapping[str, Any]:
         for node_id in nodes:
@@ -72,7 +74,7 @@ def begins_anew(who: str, *nodes: str) -> Fault:
 
 
 def looks_at_seals(who: str) -> Fault:
-    """`holdfast status` of every node."""
+    """Return a step that checks the seal status of every node (`holdfast status`)."""
 
     def look(world: World) -> Mapping[str, Any]:
         sealed = []
@@ -86,7 +88,7 @@ def looks_at_seals(who: str) -> Fault:
 
 
 def steps(entries: Sequence[Entry]) -> list[Entry]:
-    """What people did."""
+    """Return the history entries of operator steps."""
     return [e for e in entries if e.process == NEMESIS and e.f == "inject" and PERSON in e.details]
 
 
@@ -98,7 +100,7 @@ SHARE_INPUTS = Figure("share_inputs", lambda entries: sum(int(e.details.get("inp
 
 
 def between_s(name: str, begin: Finder, end: Finder) -> Figure:
-    """Real seconds from one moment to another."""
+    """Return a measure of the real seconds between two events."""
 
     def of(entries: Sequence[Entry]) -> float | None:
         first, last = begin(entries), end(entries)
@@ -110,7 +112,7 @@ def between_s(name: str, begin: Finder, end: Finder) -> Figure:
 
 
 def unserved(begin: Finder, f: frozenset[str]) -> Figure:
-    """How many operations failed between a moment and the first one that was done again after the outage."""
+    """Return a measure of the operations that failed between `begin` and the first success after the outage."""
 
     def of(entries: Sequence[Entry]) -> int | None:
         began = begin(entries)

@@ -1,13 +1,13 @@
-/* A wall clock that is wrong: preloaded into one node process (LD_PRELOAD).
+/* Skews the wall clock of one node process. Loaded with LD_PRELOAD.
 
-   HOLDFAST_CLOCK_CONTROL  a file of sizeof(struct control) bytes, mapped by the node and by the harness: what the
-                           harness writes there holds at once
+   HOLDFAST_CLOCK_CONTROL  a file of sizeof(struct control) bytes, mapped by the node and by the harness; changes take
+                           effect immediately
 
-   Only the wall clock is wrong (CLOCK_REALTIME and its kinds, gettimeofday, time). CLOCK_MONOTONIC and CLOCK_BOOTTIME
-   stay right, as they do when a machine's clock is set or its time service goes astray. Waits until a moment of the wall
-   clock wait until the wrong clock shows it: their deadlines are translated, for libc's waits and for futexes.
+   Only the wall clock is affected (CLOCK_REALTIME and its variants, gettimeofday, time). CLOCK_MONOTONIC and
+   CLOCK_BOOTTIME are unchanged, as when a machine's clock is set or its time service fails. Wall-clock deadlines of
+   libc's waits and of futexes are translated, so that they expire when the skewed clock reaches them.
 
-   This file is compiled by clocks.py; the layout here is repeated there. */
+   clocks.py compiles this file and duplicates the struct layout. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -26,9 +26,9 @@
 
 struct control {
   volatile uint64_t magic;
-  volatile int64_t offset_ns; /* how far the wall clock is ahead of the right one */
-  volatile int64_t drift_ppm; /* how much faster it goes, in millionths, since the moment `since_ns` */
-  volatile int64_t since_ns;  /* of CLOCK_MONOTONIC */
+  volatile int64_t offset_ns; /* offset from the real wall clock */
+  volatile int64_t drift_ppm; /* drift in parts per million, starting at `since_ns` */
+  volatile int64_t since_ns;  /* a CLOCK_MONOTONIC time */
 };
 #define MAGIC 0x4b4c4346u
 #define SECOND 1000000000LL
@@ -45,7 +45,7 @@ static int (*real_mutex)(pthread_mutex_t *, const struct timespec *);
 static void find(void) {
   if (real_syscall) return;
   real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
-  real_cond = dlvsym(RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2"); /* the older one is another condition */
+  real_cond = dlvsym(RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2"); /* the older symbol uses a different ABI */
   if (!real_cond) real_cond = dlsym(RTLD_NEXT, "pthread_cond_timedwait");
   real_clockwait = dlsym(RTLD_NEXT, "pthread_cond_clockwait");
   real_sem = dlsym(RTLD_NEXT, "sem_timedwait");
@@ -107,8 +107,8 @@ time_t time(time_t *into) {
   return now.tv_sec;
 }
 
-/* The moment by the right clock at which the wrong one will show `at`. A deadline of a monotonic clock, which counts
-   from the machine's start, is never after 2001 and stays as it is. */
+/* Return the real time at which the skewed clock reaches `at`. A monotonic deadline counts from boot, so it is never
+   after 2001 and is returned unchanged. */
 static struct timespec right(const struct timespec *at) {
   return at->tv_sec > SECOND ? moved(*at, -ahead_ns()) : *at;
 }
@@ -139,7 +139,7 @@ int pthread_mutex_timedlock(pthread_mutex_t *restrict mutex, const struct timesp
   return real_mutex(mutex, &then);
 }
 
-/* gRPC waits on futexes by the system call, with moments of the wall clock. */
+/* gRPC calls futex through syscall(), with wall-clock deadlines. */
 long syscall(long number, ...) {
   long a[6];
   va_list rest;

@@ -111,6 +111,6 @@ def _starts(world: World, node_id: str) -> bool:
     """Return whether the node starts and unseals with its current files."""
     try:
         bring_back(world, [node_id])
-    except Exception:  # noqa: BLE001  whatever it is: the node does not serve with these files
+    except Exception:  # noqa: BLE001  any error means that the node cannot serve with these files
         return False
     return world.until(lambda: world.cluster.nodes[node_id].running, _ANSWERS_S)

@@ -1,19 +1,19 @@
-/* A disk that fails, is slow, is full, or loses what was not synced: preloaded into one node process (LD_PRELOAD).
+/* Simulates a failing, slow or full disk, and the loss of unsynced writes, in one node process. Loaded with LD_PRELOAD.
 
-   HOLDFAST_DISK_ROOT     absolute path of the folder whose files are concerned
-   HOLDFAST_DISK_CONTROL  a file of sizeof(struct control) bytes, mapped by the node and by the harness: what the
-                          harness writes there holds at once
-   HOLDFAST_DISK_UNDO     a folder for what is needed to take unsynced writes back: DEVICE-INODE.undo for each file
+   HOLDFAST_DISK_ROOT     absolute path of the directory whose files are intercepted
+   HOLDFAST_DISK_CONTROL  a file of sizeof(struct control) bytes, mapped by the node and by the harness; changes take
+                          effect immediately
+   HOLDFAST_DISK_UNDO     the directory for undo logs, one DEVICE-INODE.undo per file
 
-   The model of a power loss. Each write, and each truncation, of a file below the root first puts what it replaces
-   into the file's undo log. A sync that succeeded closes the records of the writes that had ended before it began.
-   After the process was killed, the harness takes back the records that are not closed, the latest first, all of them
-   or down to a chosen one, which leaves a prefix of the unsynced writes. A sync that failed closes nothing, and no
-   later sync of the same file does: the kernel marks pages clean whose writing failed. What a folder holds (files made,
-   renamed, removed) is taken as durable at once, as is what mmap or copy_file_range writes (RocksDB, as it is opened
-   by the node, uses neither for writing).
+   The power loss model: each write or truncation of a file under the root first saves the data it replaces in the
+   file's undo log. A successful sync closes the records of the writes that completed before it began. After the process
+   is killed, the harness rolls back the open records, newest first: either all of them, or down to a chosen record,
+   which leaves a prefix of the unsynced writes. A failed sync closes no records, nor does any later sync of that file,
+   because the kernel marks pages clean when writeback fails. Directory changes (creating, renaming and removing files)
+   are treated as immediately durable, as are writes through mmap or copy_file_range (RocksDB, as the node configures
+   it, writes with neither).
 
-   This file is compiled by disk.py; the layouts here are repeated there. */
+   disks.py compiles this file, and disk_shim.py duplicates the struct layouts. */
 #define _GNU_SOURCE
 #undef _FORTIFY_SOURCE
 #include <dlfcn.h>
@@ -35,28 +35,28 @@
 
 struct control {
   volatile uint32_t magic;
-  volatile uint32_t sync_errno;    /* each sync fails with it; 0: none does */
-  volatile uint32_t sync_delay_ms; /* each sync takes so much longer */
-  volatile uint32_t sync_lies;     /* a sync answers that it succeeded, and does nothing */
-  volatile uint32_t write_errno;   /* each write fails with it, ENOSPC for a full disk; 0: none does */
+  volatile uint32_t sync_errno;    /* errno for every sync; 0 disables the fault */
+  volatile uint32_t sync_delay_ms; /* delay added to every sync */
+  volatile uint32_t sync_lies;     /* syncs report success and do nothing */
+  volatile uint32_t write_errno;   /* errno for every write, such as ENOSPC; 0 disables the fault */
   volatile uint32_t write_delay_ms;
   volatile uint64_t syncs, syncs_failed, writes, writes_failed;
 };
 #define MAGIC 0x44464b53u
 
-/* An undo log: this header, then records, each followed by `length` bytes that stood at `offset`. */
+/* An undo log: this header, then records, each followed by the `length` bytes previously at `offset`. */
 struct undo_header {
-  uint64_t closed; /* records before this position of the undo log are of synced writes */
-  uint64_t failed; /* a sync of the file failed: nothing is closed any more */
-  uint64_t epoch;  /* how often the undo log was emptied, all its records being closed */
+  uint64_t closed; /* records before this offset in the undo log belong to synced writes */
+  uint64_t failed; /* a sync of the file failed: no further records are closed */
+  uint64_t epoch;  /* how many times the undo log was emptied because all its records were closed */
 };
 struct undo_record {
-  uint64_t offset, length, size; /* size: of the file before the write */
+  uint64_t offset, length, size; /* size: the file size before the write */
 };
-/* A record goes out before its write does, so that one which was cut short stands for a write that never came. */
+/* A record precedes its write, so a truncated record means that the write never happened. */
 
 struct tracked {
-  int undo; /* descriptor of the undo log; 0: the file is none of ours */
+  int undo; /* descriptor of the undo log; 0: the file is not tracked */
   int append;
   uint64_t device, inode;
 };
@@ -67,7 +67,7 @@ static struct control none, *control = &none;
 static char root[PATH_MAX], undo_folder[PATH_MAX - 64];
 static size_t root_length;
 
-/* The system calls themselves, so that nothing here meets its own wrappers or those of another shim. */
+/* Raw system calls, which bypass this shim's wrappers and those of other shims. */
 #define sys_pwrite(fd, data, n, at) syscall(SYS_pwrite64, fd, data, n, at)
 #define sys_pread(fd, data, n, at) syscall(SYS_pread64, fd, data, n, at)
 #define sys_close(fd) syscall(SYS_close, fd)
@@ -133,10 +133,10 @@ static void record(struct tracked *file, int fd, uint64_t offset, uint64_t lengt
   uint64_t size = about.st_size, replaced = offset < size ? size - offset : 0;
   if (replaced > length) replaced = length;
   struct undo_record *entry = malloc(sizeof *entry + replaced);
-  if (!entry) abort(); /* a write that cannot be taken back would make the model a lie */
+  if (!entry) abort(); /* a write that cannot be rolled back would invalidate the model */
   *entry = (struct undo_record){offset, replaced, size};
   if (replaced) {
-    /* A descriptor that is open for writing alone cannot be read: by way of /proc it can. */
+    /* A write-only descriptor cannot be read, so reopen the file through /proc. */
     char name[64];
     snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
     int reader = syscall(SYS_openat, AT_FDCWD, name, O_RDONLY | O_CLOEXEC);
@@ -158,7 +158,7 @@ static void track(int fd, int flags, int fresh) {
   if (undo < 0) return;
   struct undo_header head = {sizeof head, 0, 0};
   if (lseek(undo, 0, SEEK_END) < (off_t)sizeof head) sys_pwrite(undo, &head, sizeof head, 0);
-  /* The descriptors of undo logs are kept away from those of files, so that a close by number cannot meet one. */
+  /* Undo logs use a separate descriptor range, so that the node cannot close one by accident. */
   int high = fcntl(undo, F_DUPFD_CLOEXEC, DESCRIPTORS);
   if (high >= 0) {
     sys_close(undo);
@@ -214,7 +214,7 @@ int close(int fd) {
   return sys_close(fd);
 }
 
-/* A removed file needs no undo log, and the next file may be given its inode. */
+/* A removed file needs no undo log, and the next file may reuse its inode. */
 static void removed(const char *path) {
   char full[PATH_MAX], name[PATH_MAX];
   struct stat about;
@@ -235,7 +235,7 @@ int rename(const char *from, const char *to) {
   return syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, 0);
 }
 
-/* Returns whether the write may go on; the lock is held then. */
+/* Returns whether the write may proceed; if so, the lock is held. */
 static int write_begins(int fd, uint64_t offset, int positioned, uint64_t length) {
   struct tracked *file = tracked(fd);
   pause_ms(control->write_delay_ms);
@@ -295,7 +295,7 @@ int ftruncate(int fd, off_t size) {
 }
 int ftruncate64(int fd, off64_t size) { return ftruncate(fd, size); }
 
-/* Whether a descriptor that is not tracked (a folder, a file opened for reading) stands in the root. */
+/* Returns whether an untracked descriptor (a directory or a read-only file) is under the root. */
 static int stands_in_root(int fd) {
   char link[64], path[PATH_MAX];
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
@@ -311,7 +311,7 @@ static int synced(int fd, long call) {
   struct stat about;
   struct undo_header head, then;
   char name[PATH_MAX];
-  int undo = -1; /* a descriptor of its own: the file may be closed meanwhile */
+  int undo = -1; /* a separate descriptor, because the file may be closed concurrently */
   off_t end = 0;
   pthread_mutex_lock(&lock);
   if (fstat(fd, &about) == 0 && S_ISREG(about.st_mode)) {
@@ -357,6 +357,6 @@ static int synced(int fd, long call) {
 int fsync(int fd) { return synced(fd, SYS_fsync); }
 int fdatasync(int fd) { return synced(fd, SYS_fdatasync); }
 int sync_file_range(int fd, off64_t offset, off64_t length, unsigned flags) {
-  /* Makes nothing durable (no metadata, no disk cache), so it closes nothing. */
+  /* Makes nothing durable (no metadata, no disk cache), so it closes no undo records. */
   return syscall(SYS_sync_file_range, fd, offset, length, flags);
 }

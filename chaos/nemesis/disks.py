@@ -65,7 +65,7 @@ def _prepared(world: World, node_id: str) -> DiskShim:
 
 
 @fault("{what} on {target}", Capability.COMPILER)
-def _bad_disk(world: World, target: Target, what: str, settings: Mapping[str, int]) -> Injection:  # noqa: ARG001  its name
+def _bad_disk(world: World, target: Target, what: str, settings: Mapping[str, int]) -> Injection:  # noqa: ARG001  used in the name
     """Apply `settings` (fields of `struct control`) to the targets' syncs and writes.
 
     A node exits when a sync or write to its stores fails; healing restarts and unseals it.

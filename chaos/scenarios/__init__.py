@@ -1,1 +1,1 @@
-"""The scenarios, by what is done to the cluster: each file has a list `SCENARIOS`."""
+"""The scenarios, grouped by fault type. Each module defines a `SCENARIOS` list."""

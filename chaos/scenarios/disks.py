@@ -1,4 +1,4 @@
-"""Disks that are full, slow, that fail, lose or damage what was written."""
+"""Disk scenarios: full, slow and failing disks, power loss and corruption."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ SCENARIOS = [
         ends=frozenset({70}),
         invariants=safe(may_end=None),
     ),
-    # The room of all nodes falls below their reserve, a quarter of so small a disk. Writes are refused and say why,
-    # no node ends, and service comes back by itself when there is room.
+    # Free space on all nodes falls below the reserve, which is a quarter of a disk this small. Writes are rejected with
+    # the reason, no node exits, and writes resume automatically once space is freed.
     Scenario(
         name="all-disks-full",
         summary="All disks fill up together; writes are rejected until space is freed, and reads continue.",
@@ -42,7 +42,7 @@ SCENARIOS = [
             ServesThrough(FULL.name, within_s=2, pause_s=3, served=("read",)),
         ),
     ),
-    # Each node stops at once, and nothing that it acknowledged is lost.
+    # Each affected node exits immediately, and no acknowledged write is lost.
     Scenario(
         name="disk-fails-to-sync",
         summary="fsync fails on a follower, then on the leader, then on a majority.",
@@ -75,7 +75,8 @@ SCENARIOS = [
         ],
         duration_s=32,
     ),
-    # Each node says so when it starts, serves nothing, and is rebuilt from the others. The snapshot is refused.
+    # Each node reports the corruption at startup, serves nothing, and is rebuilt from its peers. The snapshot is
+    # rejected.
     Scenario(
         name="flipped-bits",
         summary="Bits are flipped in a stopped node's log, in another node's data and in a saved snapshot.",

@@ -1,6 +1,6 @@
-"""Tesla's incident with staged rules, health checks, break-glass access and certificates that are watched.
+"""The Tesla incident with mitigations: staged rules, health checks, break-glass access and certificate monitoring.
 
-The staged rule shows whom it would cut off. That somebody promotes it all the same is for the sake of the rest.
+The staged rule reports which clients it would block. An operator promotes it anyway, to exercise the other mitigations.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ TIME_SCALE = 60.0
 
 def _renewed(world: World) -> Mapping[str, Any]:
     renew(world, "node-2")
-    return {"said": "before it ended"}
+    return {"said": "before it expired"}
 
 
 HEALTH = HealthChecks(certificate_s=60.0)
@@ -94,33 +94,37 @@ SCENARIOS = [
                 TimelineEntry(
                     "09:30",
                     "network security update applied",
-                    step(STAGED.name, "the rule is staged: it refuses nobody"),
+                    step(STAGED.name, "the rule is staged and rejects no requests"),
                 ),
                 TimelineEntry("", "", step(REPORT.name)),
-                TimelineEntry("09:35", "private endpoint DNS records updated", step(NAMES.name, "names lead nowhere")),
+                TimelineEntry(
+                    "09:35",
+                    "private endpoint DNS records updated",
+                    step(NAMES.name, "names resolve to a wrong address"),
+                ),
                 TimelineEntry("", "", alarm("alarm ({why})", after=step(NAMES.name))),
-                TimelineEntry("", "", healed(NAMES.name, "the change of the names is undone")),
+                TimelineEntry("", "", healed(NAMES.name, "the DNS change is reverted")),
                 TimelineEntry("09:40", "applications lose connectivity", CUT),
                 TimelineEntry("", "", alarm("alarm ({why})", after=CUT_OFF)),
                 TimelineEntry(
                     "09:45",
                     "SSL certificate renewal fails",
-                    step(RENEWED.name, "a certificate that would have ended is renewed"),
+                    step(RENEWED.name, "a certificate is renewed before it expires"),
                 ),
                 TimelineEntry(
-                    "10:00", "public-facing services start degrading", remark("no customer was the one who told")
+                    "10:00", "public-facing services start degrading", remark("detected by alarms, not by customers")
                 ),
                 TimelineEntry(
                     "10:15",
                     "emergency public endpoint enabled",
-                    step(GLASS.name, "share holders break the glass, audited"),
+                    step(GLASS.name, "share holders open audited break-glass access"),
                 ),
                 TimelineEntry("", "", SERVED),
-                TimelineEntry("10:45", "DNS propagation complete", remark("names were right again long before")),
+                TimelineEntry("10:45", "DNS propagation complete", remark("DNS was corrected much earlier")),
                 TimelineEntry(
                     "11:30",
                     "private endpoint configuration fixed",
-                    step(MENDED.name, "the rule is mended, access closed"),
+                    step(MENDED.name, "the rule is fixed, access closed"),
                 ),
             ),
         ),

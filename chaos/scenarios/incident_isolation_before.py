@@ -1,4 +1,4 @@
-"""Tesla's incident as it was: rules and DNS changed at once, nobody alarmed, found out when services degrade."""
+"""The Tesla incident without mitigations: rules and DNS change unstaged, and no alarm precedes the outage."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ FIRST_REMOVED = removes("network team", "moves the rule")
 REACHES = writes_rule("network team", "has the update reach everything", "", enforced=True)
 NAMES = lying_names_to_clients("nowhere")
 CERTIFICATE = expiring_certificate(["node-2"], in_s=15 * MINUTE_S / TIME_SCALE)
-NOTICED = person("customers", "report that services degrade", lambda _world: {"said": "nobody was alarmed before"})
+NOTICED = person("customers", "report that services degrade", lambda _world: {"said": "no alarm was raised earlier"})
 EMERGENCY = removes("on-call engineer", "opens access for everybody")
 FIXED = writes_rule("network team", "stages the rule anew", "", enforced=False)
 
@@ -74,18 +74,18 @@ SCENARIOS = [
             "09:30",
             (
                 TimelineEntry(
-                    "09:30", "network security update applied", step(UPDATE.name, "a rule that touches nobody yet")
+                    "09:30", "network security update applied", step(UPDATE.name, "a rule that affects no client yet")
                 ),
                 TimelineEntry(
                     "09:35",
                     "private endpoint DNS records updated",
-                    step(NAMES.name, "names lead nowhere; new connections fail"),
+                    step(NAMES.name, "names resolve to a wrong address; new connections fail"),
                 ),
                 TimelineEntry("09:40", "applications lose connectivity", CUT_OFF),
                 TimelineEntry(
                     "09:45",
                     "SSL certificate renewal fails",
-                    step(CERTIFICATE.name, "a certificate is not renewed, and ends at 10:00"),
+                    step(CERTIFICATE.name, "a certificate is not renewed and expires at 10:00"),
                 ),
                 TimelineEntry("10:00", "public-facing services start degrading", step(NOTICED.name)),
                 TimelineEntry("10:15", "emergency public endpoint enabled", step(EMERGENCY.name)),

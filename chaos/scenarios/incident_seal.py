@@ -1,7 +1,7 @@
-"""The cluster that sealed itself after its provider's maintenance (Spotify, January 2023): its timeline, and ours.
+"""Replays the incident at Spotify (January 2023), in which a cluster sealed itself during provider maintenance.
 
-People's times are the scenario's: when somebody is reached, and when somebody is late. What is measured is what the
-nodes do, and how often somebody had to do something.
+Operator response times are fixed by the scenario. The run measures the nodes' behaviour and the number of manual
+steps.
 """
 
 from __future__ import annotations
@@ -46,15 +46,16 @@ NODES = ("node-1", "node-2", "node-3", "node-4", "node-5")
 MINUTE_S = 60.0
 TIME_SCALE = 60.0
 GRACE_S = 3.0
-"""`seal.quorum_loss_grace` in real seconds: three minutes of the incident, where the model took two. With less, an
-election on a machine that is busy seals nodes that nobody parted."""
+"""`seal.quorum_loss_grace` in real seconds: three minutes of incident time, compared with two in the original.
+With a shorter grace period, an election on a busy machine seals nodes that are not partitioned.
+"""
 
 PARTITION_S, HEALED_S = 15 * MINUTE_S, 25 * MINUTE_S
 MAINTENANCE, ALONE = "the provider's maintenance begins", isolate("all")
 
 
 def maintenance() -> Sequence[Step]:
-    """What the provider does: a node stands still while it is moved, then every node is alone for ten minutes."""
+    """Return the maintenance steps: one node pauses during migration, then all nodes are isolated for ten minutes."""
     return (
         at(0, do(MAINTENANCE, lambda _world: None)),
         at(2 * MINUTE_S, pause("node-5"), until=3 * MINUTE_S),
@@ -63,19 +64,21 @@ def maintenance() -> Sequence[Step]:
 
 
 NETWORK_BACK: Finder = healed(ALONE.name, "the network is back")
-SERVED: Finder = first_served(NETWORK_BACK, "the first write of an application is done again")
+SERVED: Finder = first_served(NETWORK_BACK, "the first application write succeeds again")
 
 
 def incident(*, attempt: Finder, emergency: Finder) -> Incident:
-    """The model's timeline. attempt, emergency: what the scenario has in place of what people did there."""
+    """Return the original timeline. `attempt` and `emergency` find this scenario's counterparts of its manual steps."""
     return Incident(
         "Seal and unseal failure at Spotify, January 2023",
         "02:00",
         (
             TimelineEntry("02:00", "cloud provider maintenance begins", step(MAINTENANCE)),
-            TimelineEntry("02:15", "network partition isolates the cluster", step(ALONE.name, "every node is alone")),
+            TimelineEntry(
+                "02:15", "network partition isolates the cluster", step(ALONE.name, "every node is isolated")
+            ),
             TimelineEntry("02:17", "seals automatically, quorum lost", sealed(1, "the first node has sealed itself")),
-            TimelineEntry("", "", sealed(len(NODES), "all five have")),
+            TimelineEntry("", "", sealed(len(NODES), "all five nodes are sealed")),
             TimelineEntry(
                 "02:20", "all applications lose access", first_refused(ALONE.name, "the first request fails ({error})")
             ),
@@ -86,7 +89,7 @@ def incident(*, attempt: Finder, emergency: Finder) -> Incident:
             TimelineEntry(
                 "04:30",
                 "all services fully operational",
-                remark("as soon as they are served: clients go on by themselves"),
+                remark("as soon as service resumes: clients recover automatically"),
             ),
         ),
     )
@@ -122,7 +125,7 @@ def _after_maintenance(
     provider: UnsealProvider | None = None,
     minutes: int = 45,
 ) -> Scenario:
-    """on_return: how nodes are unsealed when they reach each other. attempt, emergency: see `incident`."""
+    """Build a seal scenario. `on_return` sets `seal.on_quorum_return`; see `incident` for `attempt` and `emergency`."""
     seal: dict[str, Any] = {"quorum_loss_grace": GRACE_S, "on_quorum_return": on_return}
     wrapped = []
     if provider is not None:
@@ -155,8 +158,8 @@ FIRST_FOR_ALL, MISTYPED_FOR_ALL = (
 )
 
 SCENARIOS = [
-    # The peer finds a mistyped share only when enough were given, and then begins anew. These nodes refuse it at once,
-    # so that somebody begins anew here where the peer would have.
+    # The original system detects a mistyped share only at the threshold, and then resets the unseal. Holdfast rejects
+    # the share immediately, so an operator resets the unseal at the point where the original system would have.
     _after_maintenance(
         "before",
         "Maintenance partitions five nodes; all seal and are unsealed manually, with a typo and a late share.",
@@ -173,7 +176,8 @@ SCENARIOS = [
         emergency=step(MISTYPED.name),
         minutes=116,
     ),
-    # No node has kept its keys, so that peers alone help nobody; once one node is unsealed, no other needs a share.
+    # Every node has discarded its keys, so peers alone cannot unseal. Once one node is unsealed, the others need no
+    # shares.
     _after_maintenance(
         "after-peers",
         "The same maintenance; three shares unseal one node, which sends the root key to the others.",
@@ -191,7 +195,7 @@ SCENARIOS = [
         "The same maintenance; the nodes auto-unseal.",
         provider=PROVIDER,
         on_return="auto",
-        attempt=remark("nobody had to do anything"),
+        attempt=remark("no manual action was needed"),
         emergency=remark("no share was needed"),
     ),
     _after_maintenance(

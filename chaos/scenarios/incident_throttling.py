@@ -1,7 +1,7 @@
-"""The deployment that its secrets' rate limit stopped (DoorDash, March 2022): its timeline, and ours.
+"""Replays the incident at DoorDash (March 2022), in which a rate limit on secret reads blocked a deployment.
 
-A machine of two cores does not serve 10,000 reads in a minute of which sixty pass in one; so fewer reads meet a lower
-limit, in the proportion of the model: what the services want at once is many times what they are let.
+A two-core machine cannot serve 10,000 reads per minute at 60 times real speed, so both the load and the limit are
+scaled down. As in the original, demand at startup is many times the limit.
 """
 
 from __future__ import annotations
@@ -25,24 +25,24 @@ from holdfast.chaos.workload.rollout import REFUSALS, Rollout, all_run_at_ns, st
 MINUTE_S = 60.0
 TIME_SCALE = 90.0
 RATE = 20
-"""Requests a second that each node lets through."""
+"""The rate limit of each node, in requests per second."""
 
 FOR_EVERYBODY: Mapping[str, Any] = {"path": "", "rate": RATE, "group_by": "none"}
-"""One limit for all that an account does, as the peer has it: bystanders are counted with those who start."""
+"""One account-wide limit, as in the original system: running services share it with starting services."""
 
 FOR_THE_ROLLOUT: Mapping[str, Any] = {"path": "secret/data/rollout", "rate": RATE, "group_by": "none"}
-"""The same limit, for what the services start with."""
+"""The same limit, applied only to the secrets that starting services read."""
 
 BEGINS, ROLLBACK, AGAIN = "the deployment starts", "the rollback", "the deployment starts again"
 
 
 def bystanders() -> Registers:
-    """Services that run already: a few requests a second."""
+    """Return a workload of already running services that send a few requests per second."""
     return Registers(keys=4, clients=3, rate=8.0, prefix="bystanders", name="bystanders")
 
 
 def first_start_refused(entries: Sequence[Entry]) -> Moment | None:
-    """When the first service was given up for what it was refused."""
+    """Find the first service start that failed."""
     for entry in starts(entries):
         if entry.type != "ok":
             return Moment("services have not started by the time of the rollback", entry.time_ns)
@@ -50,19 +50,21 @@ def first_start_refused(entries: Sequence[Entry]) -> Moment | None:
 
 
 def all_run(entries: Sequence[Entry]) -> Moment | None:
-    """When the last service came to run."""
+    """Find the time at which the last service started."""
     at_ns = all_run_at_ns(entries)
-    return None if at_ns is None else Moment("the last of the services runs", at_ns)
+    return None if at_ns is None else Moment("the last service has started", at_ns)
 
 
 def incident(*, caching: Finder, again: Finder) -> Incident:
-    """The model's timeline. caching, again: what the scenario has of the caching layer and the second deployment."""
+    """Return the original timeline. `caching` and `again` find this scenario's caching layer and redeployment."""
     return Incident(
         "Throttling of AWS Secrets Manager at DoorDash, March 2022",
         "14:00",
         (
             TimelineEntry("14:00", "large deployment starts across 500 services", step(BEGINS)),
-            TimelineEntry("14:05", "secret retrieval rate increases to 10K/minute", remark("all ask at once")),
+            TimelineEntry(
+                "14:05", "secret retrieval rate increases to 10K/minute", remark("all services request secrets at once")
+            ),
             TimelineEntry("14:10", "requests are throttled", remark("from the first second on: see the measures")),
             TimelineEntry("14:15", "applications fail to start", first_start_refused),
             TimelineEntry("14:20", "deployment rollback initiated", step(ROLLBACK)),
@@ -74,12 +76,12 @@ def incident(*, caching: Finder, again: Finder) -> Incident:
 
 
 def failed_to_start(entries: Sequence[Entry]) -> int:
-    """Services that were given up."""
+    """Return the number of services that failed to start."""
     return sum(entry.type != "ok" for entry in starts(entries))
 
 
 def all_run_s(entries: Sequence[Entry]) -> float | None:
-    """Real seconds from the first deployment's start until every service had run."""
+    """Return the real seconds from the start of the first deployment until every service had started."""
     began, at_ns = step(BEGINS)(entries), all_run_at_ns(entries)
     if began is None or began.time_ns is None or at_ns is None:
         return None
@@ -87,7 +89,7 @@ def all_run_s(entries: Sequence[Entry]) -> float | None:
 
 
 def felt(entries: Sequence[Entry]) -> str:
-    """What services were refused with, after their clients' own repetitions."""
+    """Return the errors that services saw after their clients' own retries, with counts."""
     counts: Counter[str] = Counter()
     for entry in starts(entries):
         counts.update(entry.details.get("refused", {}))
@@ -99,7 +101,7 @@ def _of_bystanders(of: Callable[[Sequence[Entry]], Any]) -> Callable[[Sequence[E
 
 
 def bystanders_refused(entries: Sequence[Entry]) -> str:
-    """Requests of bystanders that failed, by the class of the error."""
+    """Return the failed requests of running services, counted by error class."""
     counts = Counter(
         e.error for e in entries if e.process.startswith("bystanders") and e.error not in ("", "Conflict", "NotFound")
     )
@@ -108,34 +110,34 @@ def bystanders_refused(entries: Sequence[Entry]) -> str:
 
 @dataclass(frozen=True)
 class Refusals:
-    """How many requests the nodes' rate limits refused."""
+    """Reports how many requests the nodes' rate limits rejected."""
 
     name: str = "refused_by_rate_limit"
 
     def measure(self, entries: Sequence[Entry], evidence: Evidence) -> float | int | str | None:  # noqa: ARG002
-        """See Measure."""
-        found = evidence.facts.get(REFUSALS)
-        return None if found is None else int(found)
+        count = evidence.facts.get(REFUSALS)
+        return None if count is None else int(count)
 
 
 @dataclass(frozen=True)
 class EverythingStarts:
-    """Every service runs in the end; at first try, where `at_once`."""
+    """Checks that every service eventually starts; with `at_once`, in the first deployment."""
 
     at_once: bool
     name: str = "every-service-runs"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        """See Checker."""
         failed = failed_to_start(entries)
         count = sum(entry.type == "ok" for entry in starts(entries))
         if all_run_at_ns(entries) is None:
-            return Verdict(self.name, False, f"{count} services run, others do not")
-        return Verdict(self.name, not (failed and self.at_once), f"{count} run; {failed} had to be given up before")
+            return Verdict(self.name, False, f"only {count} services started")
+        return Verdict(
+            self.name, not (failed and self.at_once), f"{count} services started; {failed} earlier starts failed"
+        )
 
 
 def invariants(*, at_once: bool) -> Sequence[Checker]:
-    """What must hold."""
+    """Return the invariants of a throttling scenario."""
     return (
         EverythingStarts(at_once),
         Linearizable(),
@@ -183,9 +185,9 @@ SCENARIOS = [
         at(90 * MINUTE_S, do(AGAIN, NAIVE.begin("patient"))),
         minutes=125,
         invariants=invariants(at_once=False),
-        incident=incident(caching=remark("45 minutes of work, waited for"), again=step(AGAIN)),
+        incident=incident(caching=remark("assumed to take 45 minutes of work"), again=step(AGAIN)),
     ),
-    # These clients wait as they are told, ask once for what many want, and keep it.
+    # These clients honour the server's retry delay, coalesce concurrent requests and cache the results.
     _deployment(
         "after",
         "500 services with backoff and caching start together under the same rate limit.",

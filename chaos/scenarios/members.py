@@ -1,4 +1,4 @@
-"""Members that are replaced, cloned, far behind, or lost with their whole site."""
+"""Membership scenarios: members that are replaced, cloned, lagging, or lost with their whole site."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SCENARIOS = [
         invariants=safe(may_end=None),
         recovery_s=90,
     ),
-    # The leader is killed for a while, so that the node which runs twice is needed for a quorum.
+    # The leader is down for a while, so that quorum depends on the cloned node.
     Scenario(
         name="cloned-node",
         summary="A clone of a node runs alongside it, with the same id, certificate and disk contents.",
@@ -53,7 +53,7 @@ SCENARIOS = [
         node_config={"raft": {"log_tail": 100}},
         recovery_s=90,
     ),
-    # The first cluster follows the other one when it comes back.
+    # When the original primary returns, it becomes a secondary of the promoted cluster.
     Scenario(
         name="lost-site",
         summary="Two clusters lose their leaders and their link; the primary fails and the secondary is promoted.",
@@ -62,7 +62,7 @@ SCENARIOS = [
             at(2, kill("leader"), until=6),
             at(8, elsewhere(kill("leader")), until=12),
             at(14, part_sites(), until=18),
-            at(21, part_sites(), until=30),  # so that some of the last writes are not sent
+            at(21, part_sites(), until=30),  # so that the last writes are not replicated
             at(22, kill("all"), until=28),
             at(24, do("the other cluster is promoted", promote_the_other)),
         ],

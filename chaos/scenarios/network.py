@@ -1,4 +1,4 @@
-"""Links between nodes that are cut, one way or both, or that are bad; names that lead nowhere."""
+"""Network scenarios: symmetric and asymmetric partitions, degraded links and DNS faults."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from holdfast.chaos.scenario import Scenario, at
 from holdfast.chaos.workload.registers import Registers
 
 SCENARIOS = [
-    # The majority elects another leader; the old one answers nothing.
+    # The majority elects a new leader; the old leader serves nothing.
     Scenario(
         name="partition-majority",
         summary="The leader is partitioned into a minority, twice; the majority keeps serving.",
@@ -34,7 +34,7 @@ SCENARIOS = [
         invariants=safe(within_s=15),
         reseal=False,
     ),
-    # What it was asked and did not commit is never acknowledged, and what it acknowledged is never lost.
+    # The isolated leader never acknowledges an uncommitted write, and no acknowledged write is lost.
     Scenario(
         name="deposed-leader",
         summary="The leader is isolated with writes in flight.",
@@ -42,7 +42,7 @@ SCENARIOS = [
         timeline=[at(3, isolate("leader"), until=9), at(13, isolate("leader"), until=19)],
         duration_s=22,
     ),
-    # All seal; when the links are back, peers or people unseal them.
+    # All nodes seal. After the partition heals, peers or operators unseal them.
     Scenario(
         name="everyone-is-alone",
         summary="Every node is cut off from every other.",
@@ -52,7 +52,7 @@ SCENARIOS = [
         node_config={"seal": {"quorum_loss_grace": "2s"}},
         invariants=safe(SealsInTime(grace_s=2)),
     ),
-    # It must step down, though its heartbeats keep the others quiet.
+    # The leader must step down, because its heartbeats prevent the followers from starting an election.
     Scenario(
         name="leader-is-deaf",
         summary="The leader can send but cannot receive.",
@@ -60,7 +60,7 @@ SCENARIOS = [
         timeline=[at(3, deafen("leader"), until=11), at(15, deafen("leader"), until=22)],
         duration_s=25,
     ),
-    # The others elect another one, and it learns so.
+    # The followers elect a new leader, and the old leader learns of it.
     Scenario(
         name="leader-is-mute",
         summary="The leader can receive but cannot send.",
@@ -76,7 +76,7 @@ SCENARIOS = [
         duration_s=27,
         node_config={"raft": {"election_timeout": 0.3}},  # so that these short outages cause elections
     ),
-    # Two halves that overlap in one node: there is one leader at most, and writes go on or stop, and nothing else.
+    # Two halves overlap in one node. There is at most one leader; writes may stall, but safety must hold.
     Scenario(
         name="bridge",
         summary="Five nodes, of which only one can reach all the others.",
@@ -84,7 +84,7 @@ SCENARIOS = [
         timeline=[at(3, bridge(), until=13), at(17, bridge(), until=24)],
         duration_s=27,
     ),
-    # Each sees a majority, and no two the same one.
+    # Each node sees a different majority.
     Scenario(
         name="ring",
         summary="Five nodes in a ring; each reaches only its two neighbours.",
@@ -134,7 +134,7 @@ SCENARIOS = [
         duration_s=21,
         dns=True,
     ),
-    # The shortest run that says anything of partitions and crashes, for tests.
+    # The shortest run that covers both a partition and a crash. Used by tests.
     Scenario(
         name="brief",
         summary="The leader is cut off for some seconds, and the next one is killed.",

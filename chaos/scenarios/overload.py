@@ -1,4 +1,4 @@
-"""Load that clients without a token can cause."""
+"""Overload scenarios: load from unauthenticated clients."""
 
 from __future__ import annotations
 

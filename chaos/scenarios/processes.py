@@ -1,4 +1,4 @@
-"""Nodes and clients that are killed, stopped, restarted, short of something, or wrong about the time."""
+"""Process scenarios: kills, pauses, restarts, resource exhaustion and clock skew."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ SCENARIOS = [
         duration_s=32,
         node_config={"raft": {"log_tail": 100}},
     ),
-    # Nobody removes the two, and the log is trimmed meanwhile.
+    # The two lost nodes remain members while the log is trimmed.
     Scenario(
         name="dead-minority",
         summary="Two of five nodes are lost permanently; the rest keep serving through a kill and a leader change.",
@@ -53,9 +53,9 @@ SCENARIOS = [
         timeline=[at(3, GONE), at(8, step_down()), at(12, kill("leader"), until=14), at(24, step_down())],
         duration_s=28,
         node_config={"raft": {"log_tail": 100}},
-        invariants=safe(ServesThrough(GONE.name, within_s=5, pause_s=15)),  # without the killed one there is no quorum
+        invariants=safe(ServesThrough(GONE.name, within_s=5, pause_s=15)),  # no quorum while the killed node is down
     ),
-    # It is asked for reads the moment it goes on.
+    # The old leader receives reads as soon as it resumes.
     Scenario(
         name="pause-the-leader",
         summary="The leader is paused for longer than its lease and the quorum loss grace period, then resumed.",
@@ -64,7 +64,7 @@ SCENARIOS = [
         duration_s=24,
         node_config={"seal": {"quorum_loss_grace": "3s"}},
     ),
-    # Whoever wakes serves nothing before it has looked.
+    # A resumed node must serve nothing until it has rechecked its state.
     Scenario(
         name="pause-all",
         summary="All nodes are paused for longer than the quorum loss grace period, as when a host is suspended.",
@@ -73,7 +73,7 @@ SCENARIOS = [
         duration_s=14,
         node_config={"seal": {"quorum_loss_grace": "2s"}},
     ),
-    # The others serve all the time.
+    # The other nodes keep serving throughout.
     Scenario(
         name="rolling-restart",
         summary="Every node is restarted in turn under load, as in an upgrade.",
@@ -110,8 +110,8 @@ SCENARIOS = [
         duration_s=28,
         invariants=safe(RevokedStaysRevoked()),
     ),
-    # A cluster remembers a write for two minutes. When this client goes on, every node was restarted and somebody
-    # else has written: the old write must not come a second time.
+    # The cluster deduplicates a write for two minutes. By the time this client resumes, every node has restarted and
+    # another client has written. The old write must not be applied again.
     Scenario(
         name="suspended-client",
         summary="A client is suspended during a write, until the cluster's deduplication record has expired.",

@@ -1,5 +1,7 @@
-"""Nodes of an older installation are replaced one by one by the present one under load, and leadership moves between
-old and new. Needs that installation: `holdfast-chaos run rolling-upgrade --from FOLDER`."""
+"""A rolling upgrade from an older installation under load, with leadership moving between old and new nodes.
+
+Requires the older installation: `holdfast-chaos run rolling-upgrade --from FOLDER`.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +19,11 @@ from holdfast.chaos.workload.tokens import Tokens
 from holdfast.chaos.world import World
 from holdfast.client.local_node import daemon_command
 
-# An upgrade in place: nodes that began on an older installation are restarted one by one on the present one.
+# An in-place upgrade: nodes start on the older installation and are restarted one by one on the current one.
 
 
 def begin_on_the_former(world: World) -> None:
-    """For a scenario's `setup`: every node starts on the older installation. Raises FaultError where there is none."""
+    """Start every node on the older installation, as a `setup` function. Raises FaultError if none is set."""
     if world.former is None:
         raise FaultError("no older installation was named")
     for node in world.cluster.nodes.values():
@@ -31,8 +33,10 @@ def begin_on_the_former(world: World) -> None:
 
 @fault("rolling upgrade")
 def rolling_upgrade(world: World) -> Injection:
-    """A rolling restart in which each node comes back on the present installation. Between two nodes leadership moves,
-    so that old and new nodes lead each other."""
+    """Restart each node on the current installation.
+
+    Leadership is transferred after each node, so that both old and new nodes lead a mixed cluster.
+    """
 
     def upgrade(node_id: str) -> None:
         world.cluster.nodes[node_id].daemon = daemon_command()

@@ -1,4 +1,4 @@
-"""Keys, certificates, tokens, leases and the audit while nodes fail."""
+"""Security scenarios: keys, certificates, tokens, leases and audit during node failures."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PROVIDER = UnsealProvider()
 
 
 def all_serve(world: World) -> None:
-    """Nobody gives the node shares: it serves because the provider has opened it."""
+    """Wait until all nodes serve. No shares are submitted, so the provider must auto-unseal the restarted node."""
     if not world.until(lambda: all(caught_up(world, node_id) for node_id in world.cluster.nodes), 45):
         raise FaultError("the provider is back and did not unseal the node")
 
@@ -45,7 +45,7 @@ SCENARIOS = [
         ],
         duration_s=28,
     ),
-    # The new shares open a node that was killed; when the provider is back, a node unseals itself with it.
+    # The new shares unseal a killed node. Once the provider recovers, a node auto-unseals with it.
     Scenario(
         name="keys-change-without-provider",
         summary="A rekey and a data key rotation run while the auto-unseal provider is down.",
@@ -62,7 +62,7 @@ SCENARIOS = [
         setup=[PROVIDER.setup],
         reseal=False,
     ),
-    # The node that is killed meanwhile starts again with the renewed certificate only.
+    # The node that is killed in the meantime can restart only with the renewed certificate.
     Scenario(
         name="certificate-ends",
         summary="The leader's certificate expires under load, then all certificates; they are renewed too late.",
@@ -73,7 +73,7 @@ SCENARIOS = [
         ],
         duration_s=21,
     ),
-    # None is accepted again anywhere.
+    # No node may accept a revoked token.
     Scenario(
         name="tokens-and-partitions",
         summary="Tokens are revoked while the leader is cut off, killed and deposed.",
@@ -82,7 +82,7 @@ SCENARIOS = [
         duration_s=22,
         invariants=safe(RevokedStaysRevoked()),
     ),
-    # None is lost, and none lives long after its time.
+    # No lease is lost, and none remains valid long after it expires.
     Scenario(
         name="leases-through-kills",
         summary="Leases expire while leaders are killed and partitioned.",
@@ -100,8 +100,8 @@ SCENARIOS = [
         duration_s=22,
         invariants=safe(EverythingAudited()),
     ),
-    # The device takes what it is sent and never answers. Nothing is served that was not recorded, and service is back
-    # with the device.
+    # The device accepts requests and never responds. No request is served without an audit entry, and service resumes
+    # when the device recovers.
     Scenario(
         name="blocked-audit-device",
         summary="The only audit device hangs for the leader, which steps down, and then for all nodes.",

@@ -1,1 +1,1 @@
-"""Workloads: clients that use a cluster through `holdfast.client` and record what they asked and were answered."""
+"""Workloads: clients that use a cluster through `holdfast.client` and record their requests and responses."""

@@ -1,4 +1,4 @@
-"""Writes whose audit lines are counted: each has a path of its own, and an answer means that some node has its line."""
+"""The audit workload: each write has a unique path, and every acknowledged write must appear in an audit log."""
 
 from __future__ import annotations
 
@@ -15,8 +15,13 @@ FILE = "audit.log"
 
 @dataclass(frozen=True)
 class Audited:
-    """clients: threads. rate: writes a second of each, at most. enable: sets up what records them, and says where its
-    files are (the fact AUDIT_FILES); by default a file device, one folder a node."""
+    """Writes secrets while an audit device is enabled.
+
+    clients: the number of client threads.
+    rate: the maximum writes per second of each client.
+    enable: enables the audit device and lists its files in the AUDIT_FILES fact. The default is a file device with one
+        directory per node.
+    """
 
     clients: int = 2
     rate: float = 20.0
@@ -26,15 +31,14 @@ class Audited:
     name: str = "audited"
 
     def prepare(self, world: World) -> None:
-        """Enable the device."""
+        """Enable the audit device."""
         (self.enable or _enable_files)(world)
 
     def run(self, world: World, stop: threading.Event) -> None:
-        """See Workload."""
         in_threads(self.clients, lambda number: self._client(world, stop, number))
 
     def finish(self, world: World) -> None:
-        """The lines are counted when the nodes have ended."""
+        """Do nothing: audit entries are checked after the nodes have stopped."""
 
     def _client(self, world: World, stop: threading.Event, number: int) -> None:
         process = f"{self.name}-{number}"
@@ -58,7 +62,7 @@ def _enable_files(world: World) -> None:
         (node.directory / FOLDER).mkdir(exist_ok=True)
         world.facts.setdefault(AUDIT_FILES, []).append(str(node.directory / FOLDER / FILE))
     parents = {node.directory.parent for node in world.cluster.nodes.values()}
-    assert len(parents) == 1, "the folders of the nodes stand side by side, each under its node's id"
+    assert len(parents) == 1, "node directories must share a parent and be named by node id"
     path = f"{parents.pop()}/{{node_id}}/{FOLDER}/{FILE}"
     with world.cluster.client(timeout_s=30.0) as client:
         client.logical.write("sys/audit/file", {"type": "file", "options": {"file_path": path}})

@@ -1,5 +1,8 @@
-"""Writes that a second cluster copies. Clients go on at whichever cluster takes their writes, and all that time the
-primary is asked how far the copy has come: what it said to be there is there after a failover."""
+"""The replication workload: writes that are replicated to a second cluster.
+
+Clients write to whichever cluster accepts writes, while the primary is polled for replication progress. Every write
+that the primary reported as replicated must survive a failover.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,12 @@ ASKED_EVERY_S = 0.2
 
 @dataclass(frozen=True)
 class CopiedWrites:
-    """nodes: of the other cluster. clients, rate: threads, and the writes a second of each, at most."""
+    """Writes secrets to a replicated pair of clusters.
+
+    nodes: the size of the second cluster.
+    clients: the number of client threads.
+    rate: the maximum writes per second of each client.
+    """
 
     nodes: int = 3
     clients: int = 4
@@ -35,20 +43,19 @@ class CopiedWrites:
     name: str = "copied-writes"
 
     def prepare(self, world: World) -> None:
-        """Make the other cluster, and the secondary of this one."""
+        """Create the second cluster and make it a secondary of the first."""
         world.facts.setdefault(MARKERS, []).append(_marker(world))
-        world.elsewhere = there = world.cluster.beside("copy", self.nodes)
+        world.elsewhere = secondary = world.cluster.beside("copy", self.nodes)
         with world.cluster.client(timeout_s=30.0) as client:
             client.logical.write(f"{DR}/primary/enable", {})
-            made = client.logical.write(f"{DR}/primary/secondary-token", {"id": "copy"}).data or {}
-        with there.client(timeout_s=30.0) as client:
-            change(client, "secondary/enable", {"token": made["token"]})
-        there.token = world.cluster.token  # whose tokens are there too from now on
-        if not world.until(lambda: _status(there).get("whole") is True, WHOLE_S, every_s=0.2):
-            raise errors.Unavailable(f"the other cluster has no copy after {WHOLE_S:.0f} s")
+            activation = client.logical.write(f"{DR}/primary/secondary-token", {"id": "copy"}).data or {}
+        with secondary.client(timeout_s=30.0) as client:
+            change(client, "secondary/enable", {"token": activation["token"]})
+        secondary.token = world.cluster.token  # the primary's tokens are now replicated
+        if not world.until(lambda: _status(secondary).get("whole") is True, WHOLE_S, every_s=0.2):
+            raise errors.Unavailable(f"the secondary did not complete its initial sync within {WHOLE_S:.0f} s")
 
     def run(self, world: World, stop: threading.Event) -> None:
-        """See Workload."""
         threads = [threading.Thread(target=self._write, args=(world, stop, number)) for number in range(self.clients)]
         threads.append(threading.Thread(target=self._watch, args=(world, stop)))
         for thread in threads:
@@ -57,23 +64,25 @@ class CopiedWrites:
             thread.join()
 
     def finish(self, world: World) -> None:
-        """Wait until the first cluster follows the other one. Then list what the other one has, and what the first one
-        kept because it had not been sent."""
-        there = _other(world)
+        """Wait until the original primary has become a secondary, then list the secrets of both clusters.
+
+        For the original primary, list the unreplicated writes that it preserved.
+        """
+        promoted = _other(world)
         follows = world.until(
             lambda: _status(world.cluster).get("mode") == "secondary" and _status(world.cluster).get("whole") is True,
             WHOLE_S,
             every_s=0.2,
         )
         world.history.note(self.name, "follows", value=follows)
-        for cluster, path in ((there, FOLDER), (world.cluster, UNSENT)):
+        for cluster, path in ((promoted, FOLDER), (world.cluster, UNSENT)):
             invoke = world.history.invoke(f"{FINAL}{self.name}", "list", key=path)
             ask(
                 world.history, invoke, partial(_names, cluster, path), writes=False, told=lambda names: {"value": names}
             )
 
     def _write(self, world: World, stop: threading.Event, number: int) -> None:
-        """Each value has a secret of its own, so that each can be missed."""
+        """Write each value to its own secret, so that any lost write is detectable."""
         process = f"{self.name}-{number}"
         rng = world.rng("workload", process)
         names = (f"{number}-{count}" for count in itertools.count())
@@ -123,9 +132,9 @@ def _status(cluster: Cluster) -> dict[str, Any]:
 
 
 def _names(cluster: Cluster, path: str) -> list[str]:
-    """Of the secrets that are there, or were not sent."""
+    """Return the names of the stored secrets or, if `path` is UNSENT, of the unreplicated secrets."""
     with cluster.client(timeout_s=30.0) as client:
         if path != UNSENT:
             return sorted(client.kv.list(FOLDER))
-        kept = (client.logical.read(path).data or {})["secrets"]
-        return sorted(secret["path"].rpartition("/")[2] for secret in kept)
+        unsent = (client.logical.read(path).data or {})["secrets"]
+        return sorted(secret["path"].rpartition("/")[2] for secret in unsent)

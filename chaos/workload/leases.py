@@ -1,7 +1,7 @@
-"""Leases that are given, renewed, ended and left to run out, of an engine whose credentials can be looked at: what was
-leased works until its time is over, and not long after it.
+"""The lease workload: leases are issued and renewed, and are revoked or left to expire.
 
-The engine is the one of the conformance kit; the scenario's `node_config` loads it (PLUGIN).
+Each leased credential is probed: it must work until its lease expires, and must stop working soon afterwards. The
+secrets engine comes from the conformance kit; the scenario's `node_config` loads it (PLUGIN).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from holdfast.chaos.world import World
 from holdfast.client import Client, errors
 
 PLUGIN = {"plugins": ["holdfast.core.plugin.conformance.leasing:LeaseEngine"]}
-"""What the configuration of the nodes says."""
+"""The node configuration that loads the engine."""
 
 MOUNT = "leasing"
 ROLE = "short"
@@ -29,8 +29,12 @@ Act = Callable[[Client, str], object]
 
 @dataclass(frozen=True)
 class Leases:
-    """rate: new leases a second. ttl_s: what each is given for. bound_s: how long after its time it is looked at again,
-    in real seconds: what the documentation promises, and a little."""
+    """Issues leases and probes their credentials.
+
+    rate: new leases per second.
+    ttl_s: the TTL of each lease.
+    bound_s: how long after expiry a credential is probed again, in real seconds: the documented bound plus a margin.
+    """
 
     rate: float = 8.0
     ttl_s: int = 6
@@ -39,7 +43,7 @@ class Leases:
     name: str = "leases"
 
     def prepare(self, world: World) -> None:
-        """Enable the engine, with a role whose leases are short."""
+        """Enable the engine and create a role with a short TTL."""
         with world.cluster.client(timeout_s=30.0) as client:
             client.logical.write(f"sys/mounts/{MOUNT}", {"type": "leasing"})
             client.logical.write(
@@ -47,27 +51,28 @@ class Leases:
             )
 
     def run(self, world: World, stop: threading.Event) -> None:
-        """See Workload."""
         _Run(self, world).run(stop)
 
     def finish(self, world: World) -> None:
-        """Look at every lease until it is gone, and at the latest when the last one must be: that long after the latest
-        change of the leader, who ends none for a while."""
+        """Probe every lease until it is revoked or the deadline for the last lease passes.
+
+        The deadline restarts after a leader change, because a new leader waits before it expires leases.
+        """
         long_s = self.ttl_s * 2 + self.bound_s
         began_s = since_s = world.history.elapsed_s()
         leader = world.cluster.leader()
-        there: dict[str, str] = dict(world.facts.get("leases", {}))
+        remaining: dict[str, str] = dict(world.facts.get("leases", {}))
         nodes = itertools.cycle(list(world.cluster.nodes))
         late = False
-        while there and not late:
+        while remaining and not late:
             now_s = world.history.elapsed_s()
-            if (leads := world.cluster.leader()) != leader:
-                leader, since_s = leads, now_s
+            if (current_leader := world.cluster.leader()) != leader:
+                leader, since_s = current_leader, now_s
             late = now_s >= min(since_s + long_s, began_s + 3 * long_s)
-            for (label, number), node_id in zip(list(there.items()), nodes, strict=False):
+            for (label, number), node_id in zip(list(remaining.items()), nodes, strict=False):
                 with world.cluster.client(node_id, timeout_s=10.0) as client:
                     if _probe(world, f"{FINAL}{self.name}", client, node_id, label, number) is False:
-                        del there[label]
+                        del remaining[label]
             world.clock.sleep(1.0)
 
 
@@ -85,16 +90,16 @@ class _Run:
         next_s = elapsed()
         while not stop.wait(0.01):
             now_s = elapsed()
-            acts: list[Act] = []
+            actions: list[Act] = []
             if now_s >= next_s:
                 next_s = now_s + self._rng.uniform(0.5, 1.5) / self._settings.rate
-                acts.append(self._give)
+                actions.append(self._give)
             while self._due and self._due[0][0] <= now_s:
-                acts.append(heapq.heappop(self._due)[2])
-            for act in acts:
+                actions.append(heapq.heappop(self._due)[2])
+            for action in actions:
                 node_id = some_node(self._world, self._rng)
                 with self._world.cluster.client(node_id, timeout_s=self._settings.timeout_s, max_retries=0) as client:
-                    act(client, node_id)
+                    action(client, node_id)
 
     def _at(self, in_s: float, act: Act) -> None:
         heapq.heappush(self._due, (self._world.history.elapsed_s() + in_s, next(self._order), act))
@@ -103,16 +108,16 @@ class _Run:
         history, ttl_s = self._world.history, self._settings.ttl_s
         label = f"lease-{next(self._count)}"
         invoke = history.invoke(self._settings.name, "lease", node=node_id, key=label)
-        answer = ask(
+        response = ask(
             history,
             invoke,
             lambda: client.logical.read(f"{MOUNT}/creds/{ROLE}"),
             writes=True,
             told=lambda _: {"details": {"ttl_s": ttl_s}},
         )
-        if answer is None or answer.data is None:
+        if response is None or response.data is None:
             return
-        lease_id, number = answer.lease_id, str(answer.data["number"])
+        lease_id, number = response.lease_id, str(response.data["number"])
         self._world.facts.setdefault("leases", {})[label] = number
         self._at(ttl_s * 0.4, lambda c, n: _probe(self._world, self._settings.name, c, n, label, number))
         fate = self._rng.random()
@@ -149,7 +154,7 @@ class _Run:
 
 
 def _probe(world: World, process: str, client: Client, node_id: str, label: str, number: str) -> bool | None:
-    """Whether what was leased still works; None when the node did not say."""
+    """Return whether the leased credential still works, or None if the request failed."""
     invoke = world.history.invoke(process, "probe", node=node_id, key=label)
 
     def works() -> bool:

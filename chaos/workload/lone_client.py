@@ -1,8 +1,8 @@
-"""One client in a process of its own, for a machine that can be suspended: `python -m MODULE AWAY`.
+"""A single client in its own process, for simulating a suspended machine: `python -m MODULE AWAY`.
 
-It learns by lines of JSON where the cluster is, then what to write, and answers each with a line. AWAY is a file of
-eight bytes, mapped: for how many seconds the machine was suspended. `time.monotonic` leaves them out, as it does on
-Linux; CLOCK_BOOTTIME does not.
+Reads JSON lines (first the connection settings, then writes) and responds to each with one line. AWAY is an 8-byte
+memory-mapped file with the number of seconds for which the machine was suspended. As on Linux, `time.monotonic`
+excludes that time and CLOCK_BOOTTIME includes it.
 """
 
 from __future__ import annotations
@@ -16,31 +16,31 @@ from pathlib import Path
 
 
 def main() -> None:
-    """See the module."""
+    """Perform the writes from standard input and print their outcomes."""
     with Path(sys.argv[1]).open("r+b") as file:
         away = mmap.mmap(file.fileno(), 8)
-    right = time.monotonic
-    time.monotonic = lambda: right() - struct.unpack("=d", away[:])[0]
+    real_monotonic = time.monotonic
+    time.monotonic = lambda: real_monotonic() - struct.unpack("=d", away[:])[0]
 
     from holdfast.chaos.workload.recorded_call import outcome_of
     from holdfast.client import Client, ClientConfig
 
-    where = json.loads(sys.stdin.readline())
-    with Client(ClientConfig(where["addresses"], where["token"], Path(where["ca_file"]))) as client:
-        client.sys.leader()  # the connection is there before the first write
+    settings = json.loads(sys.stdin.readline())
+    with Client(ClientConfig(settings["addresses"], settings["token"], Path(settings["ca_file"]))) as client:
+        client.sys.leader()  # connect before the first write
         _say({})
         for line in sys.stdin:
-            asked = json.loads(line)
+            request = json.loads(line)
             try:
-                made = client.kv.put(asked["path"], asked["data"])
-            except Exception as error:  # noqa: BLE001  whatever it is, it is the answer
+                result = client.kv.put(request["path"], request["data"])
+            except Exception as error:  # noqa: BLE001  every error is reported as the outcome
                 _say({"outcome": outcome_of(error, writes=True), "error": type(error).__name__})
             else:
-                _say({"outcome": "ok", "version": made.version})
+                _say({"outcome": "ok", "version": result.version})
 
 
 def _say(answer: dict[str, object]) -> None:
-    print(json.dumps(answer), flush=True)  # noqa: T201  what the harness reads
+    print(json.dumps(answer), flush=True)  # noqa: T201  the harness reads stdout
 
 
 if __name__ == "__main__":

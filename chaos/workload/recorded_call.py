@@ -1,4 +1,4 @@
-"""One client of one node: asks, and records what it asked and what it was answered."""
+"""Helpers for workload clients, which record each request and its outcome in the history."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _UNKNOWN = (errors.OutcomeUnknown, errors.Fatal)
 
 
 def outcome_of(error: BaseException, *, writes: bool) -> Literal["fail", "info"]:
-    """What an error says of the request: `fail`, it certainly did not happen; `info`, nobody knows."""
+    """Classify a failed request: `fail` if it certainly had no effect, `info` if its outcome is unknown."""
     if not writes:
         return "fail"
     certain = isinstance(error, errors.HoldfastError) and not isinstance(error, _UNKNOWN)
@@ -25,12 +25,12 @@ def outcome_of(error: BaseException, *, writes: bool) -> Literal["fail", "info"]
 
 
 def some_node(world: World, rng: Random) -> str:
-    """Any node there is at this moment: members come and go."""
+    """Return a random current node. Membership can change during a run."""
     return rng.choice(sorted(world.cluster.nodes))
 
 
 def in_threads(count: int, client: Callable[[int], None]) -> None:
-    """Have so many clients, each of a number, use the cluster until all of them have ended."""
+    """Run `client(number)` in `count` threads and wait for all of them."""
     threads = [threading.Thread(target=client, args=(number,)) for number in range(count)]
     for thread in threads:
         thread.start()
@@ -46,12 +46,14 @@ def ask(
     writes: bool,
     told: Callable[[T], Mapping[str, Any]] = lambda _: {},
 ) -> T | None:
-    """Make a call and record how it ended. told: what the answer says, as arguments of `History.complete`. Returns the
-    answer, None after an error."""
+    """Make a call and record its outcome. Return the response, or None if the call failed.
+
+    told: maps the response to keyword arguments for `History.complete`.
+    """
     try:
-        answer = call()
-    except Exception as error:  # noqa: BLE001  whatever it is, the history must say that the operation ended
+        response = call()
+    except Exception as error:  # noqa: BLE001  the history must record a completion for every error
         history.complete(invoke, outcome_of(error, writes=writes), error=type(error).__name__)
         return None
-    history.complete(invoke, "ok", **told(answer))
-    return answer
+    history.complete(invoke, "ok", **told(response))
+    return response

@@ -1,8 +1,8 @@
-"""Registers over KV v2: reads, writes and check-and-set on a few keys, by clients that ask one node each.
+"""The register workload: reads, writes and check-and-set on a few KV v2 keys.
 
-A client knows the version that it saw last and bases its check-and-set on it, so that some succeed and some conflict.
-Values are markers that are used once. Clients ask one node, without retries of their own, so that an answer is one
-node's answer; each goes on to another node now and then, and whenever it was refused.
+A client uses the last version it saw for check-and-set, so some attempts succeed and some conflict. Every value is a
+unique marker. A client sends each request to one node without retries, so that each response is attributable to that
+node. It switches nodes periodically and after a failed request.
 """
 
 from __future__ import annotations
@@ -23,11 +23,13 @@ REFUSED_PAUSE_S = 0.05
 
 @dataclass(frozen=True)
 class Registers:
-    """keys: how many registers.
-    clients: threads.
-    rate: operations a second of each client, at most.
-    reads, cas: shares of all operations; the rest are plain writes.
-    prefix: where in the mount the registers are.
+    """Reads and writes registers from concurrent clients.
+
+    keys: the number of registers.
+    clients: the number of client threads.
+    rate: the maximum operations per second of each client.
+    reads, cas: fractions of all operations; the rest are plain writes.
+    prefix: the registers' path within the mount.
     """
 
     keys: int = 8
@@ -40,11 +42,10 @@ class Registers:
     name: str = "registers"
 
     def prepare(self, world: World) -> None:
-        """The registers need nothing; what may be readable nowhere is announced."""
+        """Register the marker that must never appear in plaintext. The registers need no setup."""
         world.facts.setdefault(MARKERS, []).append(self._marker(world))
 
     def run(self, world: World, stop: threading.Event) -> None:
-        """See Workload."""
         in_threads(self.clients, lambda number: self._client(world, stop, number))
 
     def finish(self, world: World) -> None:
@@ -87,7 +88,7 @@ class Registers:
         value: str,
         seen: dict[str, int],
     ) -> bool:
-        """One operation; whether the node did it."""
+        """Perform a random operation. Return whether the client should stay on this node."""
         key, kind = rng.choice(self._keys()), rng.random()
         swap = self.reads <= kind < self.reads + self.cas
         if kind < self.reads:
@@ -98,7 +99,7 @@ class Registers:
             version = self._write(world, client, process, node_id, key, value)
         if version is not None:
             seen[key] = version
-        return swap or version is not None  # that a check-and-set was refused is no reason to go elsewhere
+        return swap or version is not None  # a failed check-and-set is no reason to switch nodes
 
     def _read(self, world: World, client: Client, process: str, node_id: str, key: str) -> int | None:
         invoke = world.history.invoke(process, "read", node=node_id, key=key)
@@ -111,19 +112,19 @@ class Registers:
             assert secret.data is not None, "registers are not deleted"
             return secret.version, str(secret.data[VALUE])
 
-        answer = ask(world.history, invoke, get, writes=False, told=lambda seen: {"version": seen[0], "value": seen[1]})
-        return None if answer is None else answer[0]
+        result = ask(world.history, invoke, get, writes=False, told=lambda seen: {"version": seen[0], "value": seen[1]})
+        return None if result is None else result[0]
 
     def _write(
         self, world: World, client: Client, process: str, node_id: str, key: str, value: str, *, cas: int | None = None
     ) -> int | None:
         f = "write" if cas is None else "cas"
         invoke = world.history.invoke(process, f, node=node_id, key=key, value=value, version=cas)
-        answer = ask(
+        result = ask(
             world.history,
             invoke,
             lambda: client.kv.put(key, {VALUE: value}, cas=cas, mount=MOUNT),
             writes=True,
             told=lambda made: {"version": made.version},
         )
-        return None if answer is None else answer.version
+        return None if result is None else result.version

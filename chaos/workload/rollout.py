@@ -1,11 +1,11 @@
-"""Many services that start at once, and need secrets before they run.
+"""The deployment workload: many services start simultaneously and must read secrets before they can run.
 
-Each needs secrets that all have in common and one of its own. It is one operation, `start`: done when the service runs,
-failed when the rollout was rolled back before. Services of a machine share its connections.
+Each service needs the common secrets and one of its own. A start is recorded as one `start` operation, which succeeds
+when the service runs and fails if the deployment is rolled back first. Services on a machine share its connections.
 
-naive: asks for each secret again and again at fixed times; after some refusals it ends, is started again, begins anew.
-patient: what an application gets from `holdfast.client`: waits that honour what the node asked for, with a random part
-on top, and a cache on each machine, through which many who want the same secret at once are one request.
+naive: retries each secret at a fixed interval; after several failures the service exits and restarts from scratch.
+patient: uses the features of `holdfast.client`: backoff that honours the server's retry delay, with jitter, and a
+    per-machine cache that coalesces concurrent reads of the same secret.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from holdfast.client import CachedKv, Client, errors
 Kind = Literal["naive", "patient"]
 
 REFUSALS = "rate_limit_refusals"
-"""The fact that says how many requests the nodes' rate limits refused."""
+"""The fact that holds the number of requests rejected by the nodes' rate limits."""
 
 PREFIX = "rollout"
 _STACK_BYTES = 512 * 1024
@@ -31,13 +31,14 @@ _OWN = 100
 
 
 class Rollout:
-    """limit: the rate limit that is set before, as `sys/quotas/rate-limit` takes it.
-    services: how many start.
-    machines: on which they are, evenly.
-    common: how many secrets all of them need.
-    Times are real seconds:
-    retry_s, attempts: of naive services, until one ends.
-    restart_s: until it is started again.
+    """Starts many services under a rate limit. Times are in real seconds.
+
+    limit: the rate limit, as parameters for `sys/quotas/rate-limit`.
+    services: the number of services.
+    machines: the number of machines over which the services are evenly spread.
+    common: the number of secrets that every service needs.
+    retry_s, attempts: a naive service's retry interval, and its attempts before it exits.
+    restart_s: the delay before a naive service restarts.
     """
 
     name = "rollout"
@@ -70,7 +71,7 @@ class Rollout:
             client.logical.write("sys/quotas/rate-limit/rollout", dict(self.limit))
 
     def begin(self, kind: Kind) -> Any:
-        """A step: every service starts."""
+        """Return a step that starts every service."""
 
         def start(world: World) -> Mapping[str, Any]:
             self._over = threading.Event()
@@ -97,18 +98,18 @@ class Rollout:
         return start
 
     def roll_back(self, world: World) -> Mapping[str, Any]:  # noqa: ARG002
-        """A step: services that do not run yet are given up."""
+        """Abort the services that have not started yet. Use this as a step."""
         waiting = sum(thread.is_alive() for thread in self._threads)
         self._end()
-        return {"said": f"{waiting} services did not run and are given up" if waiting else "not needed: all run"}
+        return {"said": f"{waiting} services had not started and are aborted" if waiting else "not needed: all started"}
 
     def run(self, world: World, stop: threading.Event) -> None:  # noqa: ARG002
-        """The steps start services; here they are ended."""
+        """Wait for the run to end, then stop the services. Timeline steps start them."""
         stop.wait()
         self._end()
 
     def finish(self, world: World) -> None:
-        """Ask the nodes how much they refused."""
+        """Record the number of rate-limited requests from the nodes' metrics."""
         world.facts[REFUSALS] = sum(
             int(total(scrape(world, node), "holdfast_rate_limit_refusals_total"))
             for node in world.cluster.nodes.values()
@@ -132,13 +133,13 @@ class Rollout:
 
     def _service(self, world: World, number: int, kind: Kind, client: Client, cache: CachedKv) -> None:
         invoke = world.history.invoke(f"service-{number}", "start", key=f"service-{number}")
-        refused: Counter[str] = Counter()
+        error_counts: Counter[str] = Counter()
         if kind == "naive":
-            runs = self._naive(client, self._needs(number), refused)
+            started = self._naive(client, self._needs(number), error_counts)
         else:
-            runs = self._patient(cache, self._needs(number), refused)
-        details = {"refused": dict(refused)}
-        if runs:
+            started = self._patient(cache, self._needs(number), error_counts)
+        details = {"refused": dict(error_counts)}
+        if started:
             world.history.complete(invoke, "ok", details=details)
         else:
             world.history.complete(invoke, "fail", error="RolledBack", details=details)
@@ -183,12 +184,12 @@ class Rollout:
 
 
 def starts(entries: Sequence[Entry]) -> list[Entry]:
-    """How the starts of services ended."""
+    """Return the completion entries of service starts."""
     return [entry for entry in entries if entry.f == "start" and entry.op is not None]
 
 
 def all_run_at_ns(entries: Sequence[Entry]) -> int | None:
-    """When the last service came to run; None while one does not."""
+    """Return the time at which the last service started, or None if any service has not started."""
     began = {entry.key for entry in entries if entry.f == "start" and entry.type == "invoke"}
     run: dict[str, int] = {}
     for entry in starts(entries):

@@ -1,5 +1,7 @@
-"""Tokens that are made, used at every node, revoked, and used again: after its revocation was acknowledged nobody may
-accept one, wherever it is shown."""
+"""The token workload: tokens are created, used on random nodes, revoked, and used again.
+
+No node may accept a token after its revocation was acknowledged.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,11 @@ USES_AFTER = 6
 
 @dataclass(frozen=True)
 class Tokens:
-    """clients: threads, each with one token at a time. rate: operations a second of each, at most."""
+    """Creates, uses and revokes tokens.
+
+    clients: the number of client threads, each with one token at a time.
+    rate: the maximum operations per second of each client.
+    """
 
     clients: int = 3
     rate: float = 20.0
@@ -26,14 +32,13 @@ class Tokens:
     name: str = "tokens"
 
     def prepare(self, world: World) -> None:
-        """Nothing is needed: who has a token may look it up."""
+        """Do nothing: any token may look itself up."""
 
     def run(self, world: World, stop: threading.Event) -> None:
-        """See Workload."""
         in_threads(self.clients, lambda number: self._client(world, stop, number))
 
     def finish(self, world: World) -> None:
-        """What is revoked was tried while it mattered."""
+        """Do nothing: revoked tokens were already tested during the run."""
 
     def _client(self, world: World, stop: threading.Event, number: int) -> None:
         process = f"{self.name}-{number}"
@@ -44,7 +49,7 @@ class Tokens:
             self._life(world, stop, rng, process, f"{process}-t{count}")
 
     def _life(self, world: World, stop: threading.Event, rng: Random, process: str, label: str) -> None:
-        """One token, from its making to its refusal. It is kept here and nowhere else."""
+        """Create, use, revoke and reuse one token. The token's value is never recorded."""
         token = self._make(world, process, label, some_node(world, rng))
         for step in range(USES_BEFORE + 1 + USES_AFTER):
             if stop.wait(rng.uniform(0.5, 1.5) / self.rate) or token is None:
@@ -58,9 +63,11 @@ class Tokens:
     def _make(self, world: World, process: str, label: str, node_id: str) -> str | None:
         invoke = world.history.invoke(process, "make", node=node_id, key=label)
         with self._client_of(world, node_id) as client:
-            asked = {"ttl": self.ttl, "policies": ["default"], "no_parent": True}
-            answer = ask(world.history, invoke, lambda: client.logical.write("auth/token/create", asked), writes=True)
-        return None if answer is None or answer.auth is None else str(answer.auth["client_token"])
+            parameters = {"ttl": self.ttl, "policies": ["default"], "no_parent": True}
+            response = ask(
+                world.history, invoke, lambda: client.logical.write("auth/token/create", parameters), writes=True
+            )
+        return None if response is None or response.auth is None else str(response.auth["client_token"])
 
     def _use(self, world: World, process: str, label: str, node_id: str, token: str) -> None:
         invoke = world.history.invoke(process, "use", node=node_id, key=label)
