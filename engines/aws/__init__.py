@@ -1,4 +1,4 @@
-"""Keys of AWS: IAM users that end with their lease, tokens of STS, and keys that are changed by time."""
+"""The AWS secrets engine: dynamic IAM users, STS credentials and static roles with rotated access keys."""
 
 from holdfast.engines.aws.engine import AwsEngine
 

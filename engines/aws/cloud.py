@@ -1,7 +1,7 @@
-"""What the engine asks of AWS, by botocore (the extra `aws`): users and keys of IAM, tokens of STS.
+"""The IAM and STS client, built on botocore (the `aws` extra).
 
-Every function blocks, asks its deadline right before anything is sent, and raises NothingDone where surely nothing was
-done. AWS's texts go nowhere, since they quote requests: the code of an error says what it is.
+Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
+Errors include only AWS's error code, because its messages quote the request.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
 _CONNECT_S, _READ_S = 5, 10
 
 _ROUNDED_S = 3
-"""How much times may be off: AWS says them in whole seconds, and the nodes' clocks differ a little."""
+"""The tolerance for time comparisons: AWS reports whole seconds, and node clocks differ slightly."""
 
 _THROTTLED = frozenset({"Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"})
 _FAILED = frozenset({"ServiceUnavailable", "ServiceFailure", "InternalFailure", "InternalError"})
@@ -46,7 +46,7 @@ class Key(msgspec.Struct, frozen=True):
 
 
 class Token(msgspec.Struct, frozen=True):
-    """What is asked of STS. kind: one of ASSUMED, FEDERATED and SESSION. session: its name there."""
+    """A request for STS credentials. `kind` is ASSUMED, FEDERATED or SESSION, and `session` is the session name."""
 
     kind: str
     duration_s: int
@@ -56,12 +56,12 @@ class Token(msgspec.Struct, frozen=True):
 
 
 class Cloud:
-    """AWS, as a configuration says."""
+    """The AWS operations that the engine uses. Each takes the root configuration to connect with."""
 
     def make_user(self, root: Root, role: Role, name: str, policy: str, until: Deadline) -> Key:
-        """A user with what the role gives, and its key. policy: how the role's document is called there."""
+        """Create an IAM user for the role and return its access key. `policy` names the inline policy."""
         iam = _client("iam", root, until)
-        made: list[Key] = []
+        keys: list[Key] = []
         tags = [{"Key": key, "Value": value} for key, value in role.iam_tags.items()]
         boundary = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
 
@@ -77,12 +77,12 @@ class Cloud:
                 else []
             ),
             *(call("add_user_to_group", GroupName=group) for group in role.iam_groups),
-            lambda: made.append(_new_key(iam, name)),
+            lambda: keys.append(_new_key(iam, name)),
         )
-        return made[0]
+        return keys[0]
 
     def remove_user(self, root: Root, name: str, until: Deadline) -> None:
-        """Remove a user and all that it has, if it is there."""
+        """Delete an IAM user with its access keys, group memberships and policies, if it exists."""
         iam = _client("iam", root, until)
         for listing, members, member, removal, argument in (
             ("list_access_keys", "AccessKeyMetadata", "AccessKeyId", "delete_access_key", "AccessKeyId"),
@@ -90,47 +90,52 @@ class Cloud:
             ("list_attached_user_policies", "AttachedPolicies", "PolicyArn", "detach_user_policy", "PolicyArn"),
             ("list_user_policies", "PolicyNames", "", "delete_user_policy", "PolicyName"),
         ):
-            for one in _listed(iam, listing, members, UserName=name):
-                _gone(iam, removal, UserName=name, **{argument: one[member] if member else one})
+            for item in _listed(iam, listing, members, UserName=name):
+                _gone(iam, removal, UserName=name, **{argument: item[member] if member else item})
         _gone(iam, "delete_user", UserName=name)
 
     def token(self, root: Root, role: Role, asked: Token, until: Deadline) -> Mapping[str, Any]:
-        """Credentials of STS, as it answers. Those that a role with groups gives may do what the groups may."""
+        """Request credentials from STS and return its response. The policies of the role's groups become session
+        policies.
+        """
         arns, documents = list(role.policy_arns), [role.policy_document] if role.policy_document else []
         if role.iam_groups:
             iam = _client("iam", root, until)
             for group in role.iam_groups:
                 attached = _pages(iam, "list_attached_group_policies", "AttachedPolicies", GroupName=group)
-                arns += [one["PolicyArn"] for one in attached]
+                arns += [policy["PolicyArn"] for policy in attached]
                 for name in _pages(iam, "list_group_policies", "PolicyNames", GroupName=group):
-                    found = _ask(iam, "get_group_policy", GroupName=group, PolicyName=name)["PolicyDocument"]
-                    documents.append(found if isinstance(found, str) else json.dumps(found))
-            if not arns and not documents:  # AWS would take it for no bounds at all
+                    document = _ask(iam, "get_group_policy", GroupName=group, PolicyName=name)["PolicyDocument"]
+                    documents.append(document if isinstance(document, str) else json.dumps(document))
+            if not arns and not documents:  # without a session policy, AWS applies no restriction
                 raise NothingDone(
                     FailedPrecondition("the role's iam_groups have no policies: attach policies to the groups")
                 )
-        more: dict[str, Any] = {"DurationSeconds": asked.duration_s}
+        arguments: dict[str, Any] = {"DurationSeconds": asked.duration_s}
         if asked.kind in (ASSUMED, FEDERATED):
-            more |= {"PolicyArns": [{"arn": arn} for arn in dict.fromkeys(arns)]} if arns else {}
-            more |= {"Policy": _together(documents)} if documents else {}
-            more |= {"Tags": [{"Key": key, "Value": value} for key, value in role.session_tags.items()]}
+            arguments |= {"PolicyArns": [{"arn": arn} for arn in dict.fromkeys(arns)]} if arns else {}
+            arguments |= {"Policy": _together(documents)} if documents else {}
+            arguments |= {"Tags": [{"Key": key, "Value": value} for key, value in role.session_tags.items()]}
         if asked.kind == ASSUMED:
-            more |= {"RoleArn": asked.role_arn, "RoleSessionName": asked.session}
-            more |= {"ExternalId": role.external_id} if role.external_id else {}
-            return _ask_sts(root, "assume_role", until, more)
+            arguments |= {"RoleArn": asked.role_arn, "RoleSessionName": asked.session}
+            arguments |= {"ExternalId": role.external_id} if role.external_id else {}
+            return _ask_sts(root, "assume_role", until, arguments)
         if asked.kind == FEDERATED:
-            return _ask_sts(root, "get_federation_token", until, {"Name": asked.session, **more})
+            return _ask_sts(root, "get_federation_token", until, {"Name": asked.session, **arguments})
         if role.mfa_serial_number:
-            more |= {"SerialNumber": role.mfa_serial_number, "TokenCode": asked.mfa_code}
-        return _ask_sts(root, "get_session_token", until, more)
+            arguments |= {"SerialNumber": role.mfa_serial_number, "TokenCode": asked.mfa_code}
+        return _ask_sts(root, "get_session_token", until, arguments)
 
     def change_key(self, root: Root, name: str, current: str, until: Deadline) -> Key:
-        """Another key for a user, or for who asks when there is no name. current: the id of the one that they use. A
-        user can have two: the older one of the others makes room, but never one of who asks."""
+        """Create a new access key for the user `name`, or for the calling identity if `name` is empty.
+
+        IAM allows two keys per user, so if a named user has two, the oldest key other than `current` is deleted first.
+        The calling identity's keys are never deleted.
+        """
         iam = _client("iam", root, until)
         if name:
             keys = _ask(iam, "list_access_keys", UserName=name)["AccessKeyMetadata"]
-            others = [one for one in keys if one["AccessKeyId"] != current]
+            others = [key for key in keys if key["AccessKeyId"] != current]
             if len(keys) > 1:
                 _gone(iam, "delete_access_key", UserName=name, AccessKeyId=min(others, key=_made_at)["AccessKeyId"])
         return _new_key(iam, name)
@@ -138,65 +143,67 @@ class Cloud:
     def forget_keys(
         self, root: Root, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
     ) -> None:
-        """Delete the keys that were made since a time, and are not known. since: a Unix time of this node's, which
-        says `now`."""
-        iam, who = _client("iam", root, until), {"UserName": name} if name else {}
+        """Delete orphaned access keys: those created since `since` whose ids are not in `known`.
+
+        `since` is a Unix time on this node's clock. `now` is that clock's current time, used to correct for clock skew.
+        """
+        iam, user = _client("iam", root, until), {"UserName": name} if name else {}
         with _unless_gone():
-            answer = _ask(iam, "list_access_keys", **who)
-            ahead_s = (parsedate_to_datetime(answer["ResponseMetadata"]["HTTPHeaders"]["date"]) - now).total_seconds()
-            for one in answer["AccessKeyMetadata"]:
-                if one["AccessKeyId"] not in known and _made_at(one) >= since + ahead_s - _ROUNDED_S:
-                    _gone(iam, "delete_access_key", **who, AccessKeyId=one["AccessKeyId"])
+            response = _ask(iam, "list_access_keys", **user)
+            skew_s = (parsedate_to_datetime(response["ResponseMetadata"]["HTTPHeaders"]["date"]) - now).total_seconds()
+            for key in response["AccessKeyMetadata"]:
+                if key["AccessKeyId"] not in known and _made_at(key) >= since + skew_s - _ROUNDED_S:
+                    _gone(iam, "delete_access_key", **user, AccessKeyId=key["AccessKeyId"])
 
     def remove_key(self, root: Root, name: str, key_id: str, until: Deadline) -> None:
-        """Delete a key, if it is there."""
-        who = {"UserName": name} if name else {}
-        _gone(_client("iam", root, until), "delete_access_key", **who, AccessKeyId=key_id)
+        """Delete an access key, if it exists."""
+        user = {"UserName": name} if name else {}
+        _gone(_client("iam", root, until), "delete_access_key", **user, AccessKeyId=key_id)
 
 
 def _made_at(key: Mapping[str, Any]) -> float:
-    made: datetime = key["CreateDate"]
-    return made.astimezone(UTC).timestamp()
+    created: datetime = key["CreateDate"]
+    return created.astimezone(UTC).timestamp()
 
 
 def _new_key(iam: Any, name: str) -> Key:
-    made = _ask(iam, "create_access_key", **({"UserName": name} if name else {}))["AccessKey"]
-    return Key(made["AccessKeyId"], made["SecretAccessKey"])
+    key = _ask(iam, "create_access_key", **({"UserName": name} if name else {}))["AccessKey"]
+    return Key(key["AccessKeyId"], key["SecretAccessKey"])
 
 
 def _together(documents: Collection[str]) -> str:
-    """One policy that allows and denies what all of them do."""
+    """Merge policy documents into one that contains all their statements."""
     if len(documents) == 1:
         return next(iter(documents))
     statements: list[Any] = []
     for document in documents:
-        found = json.loads(document).get("Statement", [])
-        statements += found if isinstance(found, list) else [found]
+        statement = json.loads(document).get("Statement", [])
+        statements += statement if isinstance(statement, list) else [statement]
     return json.dumps({"Version": "2012-10-17", "Statement": statements}, separators=(",", ":"))
 
 
 def _ask_sts(root: Root, operation: str, until: Deadline, more: Mapping[str, Any]) -> Mapping[str, Any]:
-    """By the endpoint, or by the first of those that stand in for it that is there."""
-    places = [(root.sts_endpoint, root.sts_region or root.region)]
-    places += zip(root.sts_fallback_endpoints, root.sts_fallback_regions, strict=True)
-    nobody: NothingDone | None = None
-    for endpoint, region in places:
-        place = msgspec.structs.replace(root, sts_endpoint=endpoint, sts_region=region)
+    """Call STS at the configured endpoint, or at the first reachable fallback endpoint."""
+    endpoints = [(root.sts_endpoint, root.sts_region or root.region)]
+    endpoints += zip(root.sts_fallback_endpoints, root.sts_fallback_regions, strict=True)
+    first_error: NothingDone | None = None
+    for endpoint, region in endpoints:
+        config = msgspec.structs.replace(root, sts_endpoint=endpoint, sts_region=region)
         try:
-            answer: Mapping[str, Any] = _ask(_client("sts", place, until), operation, **more)
+            response: Mapping[str, Any] = _ask(_client("sts", config, until), operation, **more)
         except NothingDone as error:
             if not isinstance(error.error, Unavailable):
                 raise
-            nobody = nobody or error
+            first_error = first_error or error
         else:
-            return answer
-    assert nobody is not None, "there is one place at least"
-    raise nobody
+            return response
+    assert first_error is not None, "there is one place at least"
+    raise first_error
 
 
 @functools.cache
 def _session() -> Any:
-    """What makes clients: it keeps the descriptions of AWS's services, and no key."""
+    """Return the shared botocore session. It caches service descriptions, but not the configured keys."""
     try:
         import botocore.session
     except ImportError:
@@ -204,12 +211,12 @@ def _session() -> Any:
             "botocore is not installed on this node: run pip install 'holdfast-secrets[aws]' on every node"
         ) from None
     for name in ("botocore", "urllib3"):
-        logging.getLogger(name).setLevel(logging.WARNING)  # below, they log requests and answers
+        logging.getLogger(name).setLevel(logging.WARNING)  # lower levels log requests and responses
     return botocore.session.Session()
 
 
 def _client(service: str, root: Root, until: Deadline) -> Any:
-    """A client that sends nothing after its deadline."""
+    """Create a client that sends no request after the deadline."""
     session = _session()
     from botocore import exceptions
     from botocore.config import Config
@@ -220,8 +227,8 @@ def _client(service: str, root: Root, until: Deadline) -> Any:
     config = Config(
         connect_timeout=min(_CONNECT_S, left_s),
         read_timeout=min(_READ_S, left_s),
-        retries={"total_max_attempts": 1},  # or nobody would know whether the first attempt did anything
-        parameter_validation=False,  # its errors quote what is wrong
+        retries={"total_max_attempts": 1},  # a retry would hide whether the first attempt took effect
+        parameter_validation=False,  # validation errors quote the invalid value
     )
     try:
         with _making:
@@ -265,16 +272,16 @@ def _ask(client: Any, operation: str, **arguments: Any) -> Any:
 
 
 def _refusal(code: str) -> Exception:
-    shown = code if code.isascii() and code.replace(".", "").isalnum() and len(code) <= 64 else "an unknown error"
+    safe_code = code if code.isascii() and code.replace(".", "").isalnum() and len(code) <= 64 else "an unknown error"
     if code in _THROTTLED:
         return NothingDone(Overloaded("AWS is throttling requests: retry in a moment"))
     if code in _FAILED:
-        return Unavailable(f"AWS is temporarily unavailable ({shown}): retry later")
-    return _Refused(shown)
+        return Unavailable(f"AWS is temporarily unavailable ({safe_code}): retry later")
+    return _Refused(safe_code)
 
 
 class _Refused(NothingDone):
-    """By AWS. code: its name there."""
+    """AWS rejected the request. `code` is the AWS error code."""
 
     def __init__(self, code: str) -> None:
         what = f"AWS rejected the request ({code}): check the role and the permissions of the key in config/root"
@@ -283,33 +290,33 @@ class _Refused(NothingDone):
 
 
 def _gone(iam: Any, removal: str, **arguments: Any) -> None:
-    """Remove something, if it is there."""
+    """Call a delete operation, ignoring NoSuchEntity."""
     with _unless_gone():
         _ask(iam, removal, **arguments)
 
 
 def _listed(iam: Any, operation: str, members: str, **arguments: Any) -> list[Any]:
-    """All that there is; nothing of who is gone."""
-    found: list[Any] = []
+    """Return all items of a list operation, or an empty list if the entity does not exist."""
+    items: list[Any] = []
     with _unless_gone():
-        found += _pages(iam, operation, members, **arguments)
-    return found
+        items += _pages(iam, operation, members, **arguments)
+    return items
 
 
 def _pages(iam: Any, operation: str, members: str, **arguments: Any) -> list[Any]:
-    """All that there is."""
+    """Return the items of a paginated list operation, stopping once there are 1000 or more."""
     page = _ask(iam, operation, **arguments)
-    found = list(page[members])
-    while page.get("IsTruncated") and len(found) < 1000:
+    items = list(page[members])
+    while page.get("IsTruncated") and len(items) < 1000:
         page = _ask(iam, operation, Marker=page["Marker"], **arguments)
-        found += page[members]
-    return found
+        items += page[members]
+    return items
 
 
 @contextlib.contextmanager
 def _unless_gone() -> Iterator[None]:
     try:
         yield
-    except _Refused as refused:
-        if refused.code != _GONE:
+    except _Refused as error:
+        if error.code != _GONE:
             raise

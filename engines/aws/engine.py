@@ -1,5 +1,7 @@
-"""The AWS engine's paths, with the meanings of Vault's. What is asked of AWS is in `cloud.py`, the engine's own key in
-`root.py`, static roles are in `static.py`."""
+"""The AWS engine's routes, compatible with Vault's.
+
+The AWS client is in `cloud.py`, root key rotation in `root.py` and static roles in `static.py`.
+"""
 
 from __future__ import annotations
 
@@ -56,12 +58,12 @@ TEMPLATE = (
     '{{ printf "vault-%s-%s-%s" (printf "%s-%s" (.DisplayName) (.PolicyName) | truncate 42) (unix_time) (random 20)'
     " | truncate 64 }}{{ end }}"
 )
-"""Vault's."""
+"""Vault's default username template."""
 
 _TOKEN_S = 3600
 _TOKEN_S_MIN = 900
 _TOKEN_S_MAX = {ASSUMED: 12 * 3600, FEDERATED: 36 * 3600, SESSION: 36 * 3600}
-"""How long a token of STS lives: by default, at least and at most."""
+"""The default, minimum and maximum TTLs of STS credentials."""
 
 _ROOT: Mapping[str, Field] = {
     "access_key": Text(
@@ -95,7 +97,7 @@ _CREDS: Mapping[str, Field] = {
 
 
 class AwsEngine:
-    """Stateless: everything is in the view. cloud: AWS."""
+    """The AWS secrets engine. All persistent state is in the storage view."""
 
     type = "aws"
     help = "Dynamic AWS credentials, compatible with Vault's AWS engine."
@@ -109,7 +111,6 @@ class AwsEngine:
         self._static = StaticRoles(self._cloud, self._threads)
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         role = self._roles.captures
         creds = {
             Operation.READ: OperationSpec(self.creds, "Generate credentials.", _CREDS, writes=True, in_turn=False),
@@ -159,21 +160,21 @@ class AwsEngine:
     # --- configuration
 
     async def read_root(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Without the secret, as Vault shows it."""
+        """Return the root configuration in Vault's format, without the secret key."""
         root = await find(view, f"{CONFIG}/{ROOT}", Root)
         if root is None:
             raise NotFound("the engine is not configured")
-        shown = {name: getattr(root, name) for name in _ROOT if name != "secret_key"}
-        shown["username_template"] = root.username_template or TEMPLATE
-        return Response(data={key: list(value) if isinstance(value, tuple) else value for key, value in shown.items()})
+        data = {name: getattr(root, name) for name in _ROOT if name != "secret_key"}
+        data["username_template"] = root.username_template or TEMPLATE
+        return Response(data={key: list(value) if isinstance(value, tuple) else value for key, value in data.items()})
 
     async def write_root(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write it, or change what is sent."""
-        sent = {key: value for key, value in ctx.data.items() if value is not None}
+        """Create or update the root configuration. Omitted parameters keep their values."""
+        parameters = {key: value for key, value in ctx.data.items() if value is not None}
         before = await find(view, f"{CONFIG}/{ROOT}", Root) or Root()
-        root = msgspec.structs.replace(before, **sent)
+        root = msgspec.structs.replace(before, **parameters)
         if before.access_key != root.access_key:
-            if "secret_key" not in sent:
+            if "secret_key" not in parameters:
                 root = msgspec.structs.replace(root, secret_key="")
             root = msgspec.structs.replace(root, changing=0, retired="")
         if bool(root.access_key) != bool(root.secret_key):
@@ -194,29 +195,29 @@ class AwsEngine:
         return Response()
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """As Vault shows it."""
+        """Return the lease configuration in Vault's format."""
         lease = await find(view, f"{CONFIG}/{LEASE}", Lease)
         if lease is None:
             raise NotFound("no lease configuration exists")
         return Response(data={"lease": go_duration(lease.lease), "lease_max": go_duration(lease.lease_max)})
 
     async def write_lease(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """For all roles."""
+        """Write the lease configuration, which applies to all roles."""
         if ctx.data["lease"] > ctx.data["lease_max"]:
             raise InvalidArgument("lease must not be longer than lease_max", field="lease")
         save(view, f"{CONFIG}/{LEASE}", Lease(**ctx.data))
         return Response()
 
-    # --- keys
+    # --- credentials
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A user with a key, or a token."""
+        """Generate credentials for a role: an IAM user with an access key, or STS credentials."""
         name = ctx.fields["name"]
         role = await self._roles.load(ctx, view)
         root = await find(view, f"{CONFIG}/{ROOT}", Root) or Root()
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
-        facts = usernames.TemplateData(
+        template_data = usernames.TemplateData(
             ctx.caller.display_name or "token",
             name,
             ctx.now,
@@ -225,8 +226,8 @@ class AwsEngine:
         )
         template = root.username_template or TEMPLATE
         if kind != USER:
-            return self._token(ctx, root, role, kind, usernames.generate(template, facts))
-        user = usernames.generate(template, facts, length_max=64)
+            return self._token(ctx, root, role, kind, usernames.generate(template, template_data))
+        user = usernames.generate(template, template_data, length_max=64)
 
         async def make(context: ActContext) -> Mapping[str, Any]:
             key = await self._threads(self._cloud.make_user, root, role, user, name, context.until)
@@ -241,9 +242,9 @@ class AwsEngine:
         )
 
     def _token(self, ctx: HandlerContext, root: Root, role: Role, kind: str, session: str) -> Response:
-        """A token of STS. Nothing can take it back, so its lease ends as it does."""
-        longest = min(role.max_sts_ttl or _TOKEN_S_MAX[kind], _TOKEN_S_MAX[kind])
-        ttl_s = min(ctx.data["ttl"] or role.default_sts_ttl or _TOKEN_S, longest)
+        """Generate STS credentials. They cannot be revoked, so the lease has the same TTL and is not renewable."""
+        max_ttl_s = min(role.max_sts_ttl or _TOKEN_S_MAX[kind], _TOKEN_S_MAX[kind])
+        ttl_s = min(ctx.data["ttl"] or role.default_sts_ttl or _TOKEN_S, max_ttl_s)
         if ttl_s < _TOKEN_S_MIN:
             raise InvalidArgument("the ttl of STS credentials must be at least 15 minutes", field="ttl")
         arn = ctx.data["role_arn"] or (role.role_arns[0] if len(role.role_arns) == 1 else "")
@@ -252,19 +253,19 @@ class AwsEngine:
         if role.mfa_serial_number and not ctx.data["mfa_code"]:
             raise InvalidArgument("mfa_code is missing: send the current code of the MFA device", field="mfa_code")
         session = ctx.data["role_session_name"] or session
-        asked = Token(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
+        request = Token(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
 
         async def make(context: ActContext) -> Mapping[str, Any]:
-            given = await self._threads(self._cloud.token, root, role, asked, context.until)
-            keys = given["Credentials"]
-            more = {"arn": given["AssumedRoleUser"]["Arn"]} if kind == ASSUMED else {}
-            more |= {"security_token": keys["SessionToken"]} if kind != SESSION else {}
+            response = await self._threads(self._cloud.token, root, role, request, context.until)
+            keys = response["Credentials"]
+            extra = {"arn": response["AssumedRoleUser"]["Arn"]} if kind == ASSUMED else {}
+            extra |= {"security_token": keys["SessionToken"]} if kind != SESSION else {}
             return {
                 "access_key": keys["AccessKeyId"],
                 "secret_key": keys["SecretAccessKey"],
                 "session_token": keys["SessionToken"],
                 "ttl": ttl_s,
-                **more,
+                **extra,
             }
 
         return Response(
@@ -272,7 +273,7 @@ class AwsEngine:
         )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Remove a user, if there is one."""
+        """Delete the lease's IAM user, if it has one."""
         name = context.private.get("username")
         if not name:
             return
@@ -280,7 +281,7 @@ class AwsEngine:
         await self._threads.undo(self._cloud.remove_user, root, name)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Change a key that is due."""
+        """Perform the next due step of a static role's or the root key's rotation."""
         return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
 
 

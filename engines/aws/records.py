@@ -1,9 +1,9 @@
-"""What is stored in a mount's view:
+"""The AWS engine's stored records. The layout of the mount's view:
 
-config/root          whom the engine asks AWS as (`Root`)
-config/lease         how long users live (`Lease`)
-roles/<name>         what keys are like (`Role`)
-static-roles/<name>  a user whose key is changed by time (`StaticRole`)
+config/root          the engine's AWS credentials and endpoints (`Root`)
+config/lease         the lease TTLs of IAM users (`Lease`)
+roles/<name>         a dynamic role (`Role`)
+static-roles/<name>  a static role (`StaticRole`)
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
@@ -21,10 +21,11 @@ USER, ASSUMED, FEDERATED, SESSION = "iam_user", "assumed_role", "federation_toke
 
 
 class Root(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as Vault's. Without a key, AWS's own chain of the node is asked: environment, files, instance profile.
+    """The root configuration, with Vault's fields. Without a key, the node's default AWS credential chain is used.
 
-    changing: since when a new key is being made, as a Unix time; 0 when none is. retired: the key before, which is
-    to be deleted."""
+    changing: the Unix time at which the rotation in progress began; 0 if there is none.
+    retired: the id of the previous access key, which is still to be deleted.
+    """
 
     format: int = 1
     access_key: str = ""
@@ -45,7 +46,7 @@ class Root(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Lease(msgspec.Struct, frozen=True, kw_only=True):
-    """In seconds."""
+    """The lease configuration, in seconds."""
 
     format: int = 1
     lease: int
@@ -53,7 +54,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """What keys are like. Members as Vault's; durations in seconds."""
+    """A dynamic role, with Vault's fields. Durations are in seconds."""
 
     format: int = 1
     credential_types: tuple[str, ...]
@@ -72,8 +73,11 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
-    """A user whose key is changed by time. password: the key's id and secret, with a ":" between them. before: the id
-    of the key before."""
+    """An existing IAM user whose access key is rotated on a schedule.
+
+    password: the access key id and the secret key, joined by ":".
+    before: the id of the previous access key.
+    """
 
     username: str
     before: str = ""
@@ -82,11 +86,11 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
         return "<StaticRole>"
 
     def holding(self, password: str, now: float) -> Self:
-        """See Rotated."""
+        """Return a copy with a new access key, recording the id of the previous key."""
         return msgspec.structs.replace(super().holding(password, now), before=self.key[0])
 
     @property
     def key(self) -> tuple[str, str]:
-        """Id and secret; empty where there is none."""
+        """The access key id and the secret key; both are empty if there is no key yet."""
         key_id, _, secret = self.password.partition(":")
         return key_id, secret

@@ -1,4 +1,4 @@
-"""What keys of AWS are like: `roles` and `roles/<name>`."""
+"""Handlers for `roles` and `roles/<name>`, which define the type and permissions of credentials."""
 
 from __future__ import annotations
 
@@ -65,51 +65,51 @@ _ONLY: Mapping[str, tuple[str, ...]] = {
     "permissions_boundary_arn": (USER,),
     "mfa_serial_number": (SESSION,),
 }
-"""What members are for."""
+"""The credential types for which each parameter is valid."""
 
 
 class Roles(Folder[Role]):
-    """The records of `roles`."""
+    """The dynamic roles of a mount."""
 
     def paths(self) -> Sequence[PathSpec]:
-        """Their part of the engine's."""
+        """Return the routes for roles."""
         write = OperationSpec(self.write, "Create or update the role. Omitted parameters keep their values.", _ROLE)
         return self.record_paths(write, "A role: the type and permissions of the credentials.")
 
     def shown(self, name: str, record: Role) -> dict[str, Any]:
-        """As Vault has it."""
-        shown = super().shown(name, record)
-        shown["credential_type"] = ",".join(shown.pop("credential_types"))
-        return shown
+        """Describe a role in Vault's format."""
+        data = super().shown(name, record)
+        data["credential_type"] = ",".join(data.pop("credential_types"))
+        return data
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write a role, or change what is sent."""
-        given = {key: value for key, value in ctx.data.items() if value is not None}
+        """Create or update a role. Omitted parameters keep their values."""
+        merged = {key: value for key, value in ctx.data.items() if value is not None}
         before = await self.find(ctx, view)
-        if before is not None and not given.keys() & {"policy", "arn"}:
-            known = msgspec.structs.asdict(before)
-            del known["format"]
-            given = {"credential_type": known.pop("credential_types"), **known, **given}
-        sent = {key: value for key, value in given.items() if value}
-        older = {name: sent.pop(name) for name in ("policy", "arn") if name in sent}
-        if older:
-            sent = _from_older(sent, **older)
-        types = sent.pop("credential_type", ())
+        if before is not None and not merged.keys() & {"policy", "arn"}:
+            stored = msgspec.structs.asdict(before)
+            del stored["format"]
+            merged = {"credential_type": stored.pop("credential_types"), **stored, **merged}
+        parameters = {key: value for key, value in merged.items() if value}
+        legacy = {name: parameters.pop(name) for name in ("policy", "arn") if name in parameters}
+        if legacy:
+            parameters = _from_older(parameters, **legacy)
+        types = parameters.pop("credential_type", ())
         if not types:
             raise InvalidArgument("credential_type is missing", field="credential_type")
         for name, kinds in _ONLY.items():
-            if name in sent and not set(kinds) & set(types):
+            if name in parameters and not set(kinds) & set(types):
                 raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)
-        role = Role(credential_types=types, **sent)
+        role = Role(credential_types=types, **parameters)
         if role.max_sts_ttl and role.default_sts_ttl > role.max_sts_ttl:
             raise InvalidArgument("default_sts_ttl must not be longer than max_sts_ttl", field="default_sts_ttl")
         self.save(ctx, view, role)
-        older_used = ("policy and arn are deprecated: use policy_document, policy_arns and role_arns",)
-        return Response(warnings=older_used if older else ())
+        legacy_warnings = ("policy and arn are deprecated: use policy_document, policy_arns and role_arns",)
+        return Response(warnings=legacy_warnings if legacy else ())
 
 
 def _from_older(sent: Mapping[str, Any], policy: str = "", arn: str = "") -> dict[str, Any]:
-    """The members that mean the same as `policy` and `arn`."""
+    """Translate the deprecated `policy` and `arn` parameters to their current equivalents."""
     if not sent.keys().isdisjoint({"credential_type", "policy_document", "policy_arns", "role_arns"}):
         raise InvalidArgument(
             "the deprecated policy and arn cannot be combined with credential_type, policy_document, policy_arns"

@@ -1,7 +1,7 @@
-"""The key that the engine itself uses: changed to one that nobody is shown.
+"""Root credential rotation: replaces the engine's own access key. The new secret key is never returned.
 
-The other key is made first, then stored, and the one before is deleted by the new one a little later: AWS takes some
-seconds to know a key everywhere. Of a change that was interrupted, the key that nobody has is deleted.
+The new key is created and stored first. The previous key is deleted shortly afterwards using the new key, because IAM
+takes several seconds to propagate a key. If a rotation is interrupted, the orphaned key is deleted.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ from holdfast.engines.aws.records import CONFIG, ROOT, Root
 from holdfast.proto.errors import FailedPrecondition
 
 _SETTLED_S = 20
-"""How long after a change the key before is deleted."""
+"""The delay between a rotation and the deletion of the previous key."""
 
 _PATH = f"{CONFIG}/{ROOT}"
 
 
 class RootKey:
-    """See the module."""
+    """Handles `config/rotate-root` and the cleanup after a rotation."""
 
     def __init__(self, cloud: Cloud, threads: Threads) -> None:
         self._cloud = cloud
         self._threads = threads
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Have another key made."""
+        """Rotate the engine's access key."""
         root, now = await find(view, _PATH, Root), ctx.now.timestamp()
         if root is None or not root.access_key:
             raise FailedPrecondition(
@@ -46,11 +46,11 @@ class RootKey:
         due = due_at(now + LATE_S, CONFIG, ROOT)
         save(view, _PATH, msgspec.structs.replace(root, changing=now))
         view.put(due, b"")
-        made: list[Key] = []
+        new_keys: list[Key] = []
 
         async def do(context: ActContext) -> Mapping[str, Any]:
-            made.append(await self._threads(self._cloud.change_key, root, "", root.access_key, context.until))
-            return {"access_key": made[-1].key_id}
+            new_keys.append(await self._threads(self._cloud.change_key, root, "", root.access_key, context.until))
+            return {"access_key": new_keys[-1].key_id}
 
         async def ended(view: StorageView, **changes: Any) -> None:
             stored = await find(view, _PATH, Root)
@@ -60,13 +60,13 @@ class RootKey:
             view.delete(due)
 
         async def record(view: StorageView) -> None:
-            await ended(view, access_key=made[-1].key_id, secret_key=made[-1].secret, retired=root.access_key)
+            await ended(view, access_key=new_keys[-1].key_id, secret_key=new_keys[-1].secret, retired=root.access_key)
             view.put(due_at(ctx.now.timestamp() + _SETTLED_S, CONFIG, ROOT), b"")
 
         return Response(data={}, act=Act(do=do, record=record, forget=ended))
 
     async def piece(self, context: PeriodicContext, view: StorageView, name: str) -> None:  # noqa: ARG002
-        """Delete the key before, and one that nobody has."""
+        """Delete the previous access key, and any key orphaned by an interrupted rotation."""
         root = await find(view, _PATH, Root)
         if root is None or not (root.changing or root.retired):
             return

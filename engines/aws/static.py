@@ -1,6 +1,6 @@
-"""Static roles: users that were there before, whose key the engine changes by time.
+"""Static roles: existing IAM users whose access keys are rotated on a schedule.
 
-Until the next change, the key before stays valid. Who knows it goes on with it.
+The previous key stays valid until the next rotation, so clients that still use it keep working.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _MEMBERS: Mapping[str, Field] = {
 
 
 class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
-    """See the module."""
+    """Handles `static-roles` and `static-creds`."""
 
     period_s_min = 60
 
@@ -49,7 +49,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         self._threads = threads
 
     def paths(self) -> Sequence[PathSpec]:
-        """Their part of the engine's."""
+        """Return the routes for static roles."""
         return (
             *self.record_paths(
                 OperationSpec(self.write, "Create the static role, or update its rotation period.", _MEMBERS),
@@ -66,11 +66,10 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         )
 
     def shown(self, name: str, record: StaticRole) -> dict[str, Any]:
-        """See Folder."""
         return {"name": name, "username": record.username, "rotation_period": record.rotation_period}
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """The key."""
+        """Return the role's current access key."""
         role = await self.existing(ctx, view)
         if not role.password:
             raise FailedPrecondition("the access key has not been created yet: check static-roles/<name>")
@@ -82,12 +81,12 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         return {"access_key": key_id, "secret_key": secret, "expiration": expiration}
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make a role, which makes a key; or change when that is done."""
+        """Create a static role and its first access key, or update the rotation period."""
         written = await super().write(ctx, view)
         return msgspec.structs.replace(written, data=(await self.read(ctx, view)).data)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Delete the key, then forget the role."""
+        """Delete the role's access keys, then the role."""
         name = ctx.fields["name"]
         role = await self.find(ctx, view)
         if role is None:
@@ -97,7 +96,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         root = await self._system(view, role)
 
         async def do(context: ActContext) -> None:
-            if role.next_password:  # a change failed, and may have made a key that nobody knows
+            if role.next_password:  # a failed rotation may have left an orphaned key
                 known = (role.key[0], role.before)
                 await self._threads(
                     self._cloud.forget_keys, root, role.username, known, role.intended, ctx.now, context.until
@@ -118,14 +117,14 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Root]):
         return await find(view, f"{CONFIG}/{ROOT}", Root) or Root()
 
     async def _new(self, context: HandlerContext | PeriodicContext, system: Root) -> str:  # noqa: ARG002
-        """What stands for a key that is being made: AWS makes it up."""
+        """Return a placeholder for the pending key, since AWS generates the real one."""
         return context.random_bytes(16).hex()
 
     async def _set(
         self, root: Root, role: StaticRole, password: str, until: Deadline, *, again: datetime | None
     ) -> str | None:
         key_id, _ = role.key
-        if again:  # somebody may have made one that nobody knows
+        if again:  # an earlier attempt may have left an orphaned key
             since = role.intended or role.rotated
             await self._threads(
                 self._cloud.forget_keys, root, role.username, (key_id, role.before), since, again, until

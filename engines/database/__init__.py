@@ -1,4 +1,4 @@
-"""Users of databases: made for who asks and dropped with their lease, and passwords that are changed by time."""
+"""The database secrets engine: dynamic users that are dropped when their lease ends, and static roles."""
 
 from holdfast.engines.database.engine import DatabaseEngine
 

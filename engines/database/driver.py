@@ -1,4 +1,4 @@
-"""What the engine asks of a kind of database. A kind is one file with a `DRIVER`, and a line in `drivers.py`."""
+"""The database driver interface. To add a driver, write a module with a `DRIVER` and register it in `drivers.py`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from holdfast.core.plugin.acting import Deadline
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 
 QUOTED = "'\"`\\"
-"""What would end or change a string or a name in SQL. Nothing that the engine puts into a statement holds any of it."""
+"""Characters that end or escape an SQL string or identifier. Values substituted into statements never contain them."""
 
 USERNAME, PASSWORD = "{{username}}", "{{password}}"
 
@@ -20,8 +20,11 @@ _PLAIN = re.compile(rf"[^{re.escape(QUOTED)}\x00-\x1f\x7f]+")
 
 @dataclass(frozen=True)
 class Target:
-    """Where a database is, and as whom it is used. url: as it was configured, with placeholders for the two others.
-    passwords: one of them is right; more than one while it is being changed."""
+    """A database address and the credentials to connect with.
+
+    url: the configured URL, with placeholders for the username and password.
+    passwords: the passwords to try; there is more than one during a rotation.
+    """
 
     url: str = field(repr=False)
     username: str = field(repr=False)
@@ -29,55 +32,59 @@ class Target:
 
 
 class Driver(Protocol):
-    """A kind of database. Its statements stand in for those that a role does not have.
+    """A database driver. Its statements are the defaults for roles that do not define their own.
 
-    username_template: see `core/plugin/helpers/credentials/usernames.py`. renewal, rotation: with placeholders."""
+    username_template: see `core/plugin/helpers/credentials/usernames.py`.
+    renewal, rotation: SQL statements with placeholders.
+    """
 
     username_template: str
     renewal: str
     rotation: str
 
     def check(self, target: Target) -> None:
-        """Raise InvalidArgument for a URL that is none, names no host, or asks for what is not to be."""
+        """Raise InvalidArgument if the URL is malformed, has no host or uses a forbidden option."""
         ...
 
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
-        """Run texts of SQL, each of one statement or more, as a whole where the database can.
+        """Execute SQL strings of one or more statements each, atomically if the database supports it.
 
-        Nothing takes effect later than `until` and ACT_S. Raises NothingDone where surely nothing did, else an error of
-        the tree. Neither says what the database or its library said: that may quote a password."""
+        No statement takes effect later than ACT_S after `until`. Raises NothingDone if it is certain that nothing took
+        effect, and HoldfastError otherwise. Errors omit the database's and the library's messages, which may contain a
+        password.
+        """
         ...
 
     async def drop(
         self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        """Drop users, by name, where they are there: each by texts of its own, or in the driver's way without any. One
-        that fails keeps no other.
+        """Drop the users that exist, each with its own statements or, if it has none, with the driver's default.
 
-        Returns what became of each: None when it is gone, or the error. Those that there was no time for are left out.
-        Raises as `run` what all of them failed with."""
+        A failure for one user does not affect the others. Returns None (dropped) or the error for each user, omitting
+        users that were not reached before the deadline. An error that affects all users is raised as in `run`.
+        """
         ...
 
 
 def plain(text: str) -> bool:
-    """Whether a text may stand in a statement as it is."""
+    """Return whether a value can be used in an SQL statement without escaping."""
     return _PLAIN.fullmatch(text) is not None
 
 
 def filled(texts: Sequence[str], values: Mapping[str, str]) -> list[str]:
-    """Texts with values in the place of {{their names}}. Raises InvalidArgument for a value that would need quoting."""
+    """Fill in the {{placeholders}} of statements. Raises InvalidArgument if a value would need escaping."""
     if not all(map(plain, values.values())):
         raise InvalidArgument(f"a name or password for a statement contains one of {' '.join(QUOTED)}: choose another")
-    found = []
+    statements = []
     for text in texts:
         for name, value in values.items():
             text = text.replace(f"{{{{{name}}}}}", value)
-        found.append(text)
-    return found
+        statements.append(text)
+    return statements
 
 
 def shown(url: str) -> str:
-    """A URL without the password that it may hold."""
+    """Return a connection URL with its password masked."""
     url = re.sub(r"(?i)(password\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s&]+)", _masked, url)
     start = "//" if "//" in url else "^"
     return re.sub(rf"({start}[^:/@]*:)(.*)(?=@)", _masked, url, count=1, flags=re.DOTALL)

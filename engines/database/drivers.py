@@ -1,4 +1,4 @@
-"""The kinds of databases, and the connections to them: as many at once as a configuration allows."""
+"""The registry of database drivers, and the limit on concurrent connections to each database."""
 
 from __future__ import annotations
 
@@ -21,23 +21,27 @@ DRIVERS: Mapping[str, str] = {
     "mysql-rds-database-plugin": "mysql",
     "mysql-legacy-database-plugin": "mysql",
 }
-"""The module that has the driver of a `plugin_name`: a new kind of database is a line here. A module is loaded when it
-is first used, since its library takes long to load, and much memory."""
+"""The driver module for each `plugin_name`. Modules are imported on first use, because their client libraries are slow
+to load and use a lot of memory.
+"""
 
 
 CONNECTIONS_MAX = 4
-"""How many connections are open to a database at once where its configuration does not say; as Vault's."""
+"""The default limit on concurrent connections to a database, as in Vault."""
 
 
 class Connections:
-    """Runs statements. drivers: those that are loaded already, by `plugin_name`."""
+    """Executes statements through the drivers. `drivers` are preloaded drivers, by `plugin_name`."""
 
     def __init__(self, drivers: Mapping[str, Driver] | None = None) -> None:
         self._drivers = dict(drivers or {})
         self._turns: WeakValueDictionary[tuple[str, int], asyncio.Semaphore] = WeakValueDictionary()
 
     async def driver(self, plugin_name: str) -> Driver:
-        """The kind that a name means. Raises InvalidArgument, and FailedPrecondition where its library is missing."""
+        """Return the driver for a plugin name.
+
+        Raises InvalidArgument for an unknown name, and FailedPrecondition if the client library is not installed.
+        """
         if plugin_name in self._drivers:
             return self._drivers[plugin_name]
         if plugin_name not in DRIVERS:
@@ -55,7 +59,7 @@ class Connections:
         return driver
 
     async def run(self, config: Config, texts: Sequence[str], until: Deadline) -> None:
-        """See Driver.run. Waits for a turn."""
+        """Wait for a connection slot, then call `Driver.run`."""
         driver = await self.driver(config.plugin_name)
         async with self._turn(config, until):
             await driver.run(config.target, texts, until)
@@ -63,21 +67,21 @@ class Connections:
     async def drop(
         self, config: Config, users: Mapping[str, Sequence[str]], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        """See Driver.drop. Waits for a turn."""
+        """Wait for a connection slot, then call `Driver.drop`."""
         driver = await self.driver(config.plugin_name)
         async with self._turn(config, until):
             return await driver.drop(config.target, users, until)
 
     @contextlib.asynccontextmanager
     async def _turn(self, config: Config, until: Deadline) -> AsyncIterator[None]:
-        """Wait while as many connections are open to this database as may be. Raises NothingDone."""
+        """Hold one of the database's connection slots. Raises NothingDone if none becomes free in time."""
         name = config.connection_url, config.max_open_connections or CONNECTIONS_MAX
-        turn = self._turns.get(name)
-        if turn is None:
-            turn = self._turns[name] = asyncio.Semaphore(name[1])
+        semaphore = self._turns.get(name)
+        if semaphore is None:
+            semaphore = self._turns[name] = asyncio.Semaphore(name[1])
         try:
             async with asyncio.timeout(until.remaining_s() / 2):
-                await turn.acquire()
+                await semaphore.acquire()
         except TimeoutError:
             raise NothingDone(
                 Overloaded("too many connections are waiting for this database: check that it is healthy")
@@ -85,19 +89,21 @@ class Connections:
         try:
             yield
         finally:
-            turn.release()
+            semaphore.release()
 
     async def run_as(
         self, plugin_name: str, url: str, user: tuple[str, Sequence[str]], texts: Sequence[str], until: Deadline
     ) -> None:
-        """As `run`, for an engine that keeps logins itself. user: a name, and passwords that may be right."""
+        """Execute statements for an engine that stores its own credentials. `user` is a username and the passwords to
+        try.
+        """
         username, passwords = user
         driver = await self.driver(plugin_name)
         await driver.run(Target(url, username, tuple(passwords)), texts, until)
 
 
 def check_allowed(config: Config, role: str) -> None:
-    """Raise FailedPrecondition for a role that may not use a connection."""
+    """Raise FailedPrecondition if the role is not in the connection's `allowed_roles`."""
     for pattern in config.allowed_roles:
         if matches(pattern, role):
             return

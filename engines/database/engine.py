@@ -1,5 +1,4 @@
-"""The database engine's paths, with the meanings of Vault's. What is stored is in `records.py`, static roles are in
-`static.py`."""
+"""The database engine's routes, compatible with Vault's. Storage is in `records.py` and static roles in `static.py`."""
 
 from __future__ import annotations
 
@@ -58,7 +57,7 @@ from holdfast.proto.errors import (
 )
 
 _LONGER_S = 5
-"""How much longer than its lease a user may log in: so that clocks that differ end nobody early."""
+"""How long a database user remains valid after its lease expires, to allow for clock skew."""
 
 _CONFIG: Mapping[str, Field] = {
     "plugin_name": Text("The database plugin, such as postgresql-database-plugin.", default=None),
@@ -99,14 +98,17 @@ _ROLE: Mapping[str, Field] = {
 
 class _Connections(Folder[Config]):
     def shown(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
-        """Without the password, as Vault has it."""
+        """Describe a connection in Vault's format, without the password."""
         details: dict[str, Any] = {"connection_url": shown(record.connection_url), "username": record.username}
-        for member in (
-            "username_template", "max_open_connections", "max_idle_connections", "max_connection_lifetime",
+        for setting in (
+            "username_template",
+            "max_open_connections",
+            "max_idle_connections",
+            "max_connection_lifetime",
             "password_authentication",
-        ):  # fmt: skip
-            if value := getattr(record, member):
-                details[member] = value
+        ):
+            if value := getattr(record, setting):
+                details[setting] = value
         return {
             "plugin_name": record.plugin_name,
             "plugin_version": "",
@@ -123,7 +125,7 @@ _ROLES = Folder(ROLES, Role)
 
 
 class DatabaseEngine:
-    """Stateless: everything is in the view. connections: to the databases."""
+    """The database secrets engine. All persistent state is in the storage view."""
 
     type = "database"
     help = "Dynamic database credentials, compatible with Vault's database engine."
@@ -135,7 +137,6 @@ class DatabaseEngine:
         self._static = StaticRoles(self._connections)
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             *_CONNECTIONS.record_paths(
                 OperationSpec(
@@ -179,16 +180,18 @@ class DatabaseEngine:
     # --- connections
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make a connection or change it; it is tried first, unless that is not wanted."""
+        """Create or update a connection, verifying it first unless `verify_connection` is false."""
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
-        sent = {key: value for key, value in ctx.data.items() if value is not None}
-        for needed in ("plugin_name", "connection_url"):
-            if not sent.get(needed, before is not None and needed not in sent):
-                raise InvalidArgument(f"{needed} is missing", field=needed)
-        after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
+        parameters = {key: value for key, value in ctx.data.items() if value is not None}
+        for required in ("plugin_name", "connection_url"):
+            if not parameters.get(required, before is not None and required not in parameters):
+                raise InvalidArgument(f"{required} is missing", field=required)
+        after = Config(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
         if before and (before.connection_url, before.username) != (after.connection_url, after.username):
-            after = msgspec.structs.replace(after, next_password="")  # another user's; else it may be what holds
+            after = msgspec.structs.replace(
+                after, next_password=""
+            )  # a pending password applies only to the same login
         (await self._connections.driver(after.plugin_name)).check(after.target)
         if after.username_template:
             usernames.check(after.username_template)
@@ -204,7 +207,9 @@ class DatabaseEngine:
         return Response(act=Act(do=self._tried(after), record=record))
 
     async def reset(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Try a new connection. Others are kept for a moment only, so that there is nothing else to do."""
+        """Verify the configuration with a new connection. Idle connections are closed soon anyway, so none needs a
+        reset.
+        """
         return Response(act=Act(do=self._tried(await connection(view, ctx.fields["name"]))))
 
     def _tried(self, config: Config) -> Any:
@@ -216,19 +221,19 @@ class DatabaseEngine:
     # --- roles
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make a role or change it."""
+        """Create or update a role."""
         name = ctx.fields["name"]
         before = await find(view, ROLES, name, Role)
-        sent = {key: value for key, value in ctx.data.items() if value is not None}
-        if not sent.get("db_name", before is not None and "db_name" not in sent):
+        parameters = {key: value for key, value in ctx.data.items() if value is not None}
+        if not parameters.get("db_name", before is not None and "db_name" not in parameters):
             raise InvalidArgument("db_name is missing: send the name of a connection under config/", field="db_name")
-        save(view, ROLES, name, Role(**sent) if before is None else msgspec.structs.replace(before, **sent))
+        save(view, ROLES, name, Role(**parameters) if before is None else msgspec.structs.replace(before, **parameters))
         return Response()
 
     # --- users
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A user of a role's."""
+        """Create a dynamic user for a role."""
         role_name = ctx.fields["name"]
         role = await _ROLES.load(ctx, view)
         config = await connection(view, role.db_name)
@@ -236,12 +241,12 @@ class DatabaseEngine:
         if not role.creation_statements:
             raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
         template = config.username_template or (await self._connections.driver(config.plugin_name)).username_template
-        facts = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        name, password = usernames.generate(template, facts), await new_password(ctx, config)
+        template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
+        name, password = usernames.generate(template, template_data), await new_password(ctx, config)
 
         async def make(context: ActContext) -> None:
-            ends = context.lease_ends or ctx.now
-            values = {"name": name, "username": name, "password": password, "expiration": _expiration(ends)}
+            expires = context.lease_ends or ctx.now
+            values = {"name": name, "username": name, "password": password, "expiration": _expiration(expires)}
             try:
                 await self._connections.run(config, filled(role.creation_statements, values), context.until)
             except NothingDone:
@@ -264,7 +269,7 @@ class DatabaseEngine:
         )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Drop a user, if there is one."""
+        """Drop the lease's user, if it exists."""
         outcomes = await self.revoke_many([context], view)
         error = outcomes.get(context.lease_id, Unavailable("the database timed out: check that it is responding"))
         if error is not None:
@@ -273,50 +278,50 @@ class DatabaseEngine:
     async def revoke_many(
         self, contexts: Sequence[LeaseContext], view: StorageView
     ) -> Mapping[str, HoldfastError | None]:
-        """Drop users, those that are there: all of a database at once."""
+        """Drop the users of several leases, in one batch per database."""
         outcomes: dict[str, HoldfastError | None] = {}
         databases: dict[str, tuple[Config, dict[str, Sequence[str]]]] = {}
         leases = {context.private["username"]: context.lease_id for context in contexts}
         for context in contexts:
             private, name = context.private, context.private["username"]
             role = await find(view, ROLES, private["role"], Role)
-            own = role.revocation_statements if role is not None else private["revocation_statements"]
+            revocation = role.revocation_statements if role is not None else private["revocation_statements"]
             config = await find(view, CONFIG, private["db_name"], Config)
             if config is None:
                 outcomes[context.lease_id] = FailedPrecondition(
                     "this user's connection no longer exists: create it again"
                 )
             else:
-                texts = filled(own, {"name": name, "username": name})
-                databases.setdefault(private["db_name"], (config, {}))[1][name] = texts
+                statements = filled(revocation, {"name": name, "username": name})
+                databases.setdefault(private["db_name"], (config, {}))[1][name] = statements
 
         async def drop(config: Config, users: Mapping[str, Sequence[str]]) -> None:
-            found: Mapping[str, HoldfastError | None]
+            results: Mapping[str, HoldfastError | None]
             try:
-                found = await self._connections.drop(config, users, Deadline(ACT_S))
+                results = await self._connections.drop(config, users, Deadline(ACT_S))
             except NothingDone as nothing:
-                found = dict.fromkeys(users, nothing.error)
+                results = dict.fromkeys(users, nothing.error)
             except HoldfastError as error:
-                found = dict.fromkeys(users, error)
-            outcomes.update({leases[name]: outcome for name, outcome in found.items()})
+                results = dict.fromkeys(users, error)
+            outcomes.update({leases[name]: outcome for name, outcome in results.items()})
 
         await asyncio.gather(*(drop(*database) for database in databases.values()))
         return outcomes
 
     async def renew(self, context: LeaseContext, view: StorageView) -> None:
-        """Let a user log in for as long as the lease lives."""
+        """Extend a user's validity to the new expiration time of its lease."""
         private = context.private
         config = await connection(view, private["db_name"])
         role = await find(view, ROLES, private["role"], Role)
         renewal = (await self._connections.driver(config.plugin_name)).renewal
-        name, ends = private["username"], context.ends or context.now
-        values = {"name": name, "username": name, "expiration": _expiration(ends)}
-        texts = filled((role and role.renew_statements) or (renewal,) if renewal else (), values)
-        if texts:
-            await self._changed(config, texts)
+        name, expires = private["username"], context.ends or context.now
+        values = {"name": name, "username": name, "expiration": _expiration(expires)}
+        statements = filled((role and role.renew_statements) or (renewal,) if renewal else (), values)
+        if statements:
+            await self._changed(config, statements)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Change a password that is due."""
+        """Perform the next due rotation of a static role's password or a root password."""
         return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
 
     async def _changed(self, config: Config, texts: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""MySQL and MariaDB, by PyMySQL in threads: it is plain Python, and keeps time limits on every read and write."""
+"""The MySQL and MariaDB driver. It runs PyMySQL, which is pure Python and has read and write timeouts, in threads."""
 
 from __future__ import annotations
 
@@ -22,15 +22,16 @@ _URL = re.compile(r"(?P<user>[^:]*):(?P<password>.*)@tcp\((?P<address>[^()]+)\)/
 _REFUSED_LOGINS = (1044, 1045, 1698)
 
 _IN_VAIN = (1044, 1045, 1064, 1142, 1227, 1396, 1819)
-"""Refusals of a statement that did nothing: rights, syntax, no such user, a weak password. After any other error, a
-broken connection among them, it may have taken effect."""
+"""Error numbers that guarantee that the statement had no effect: permissions, syntax, unknown user, weak password.
+After any other error, including a lost connection, the statement may have taken effect.
+"""
 
 _SESSION = f"SET SESSION wait_timeout = {ACT_S:.0f}, lock_wait_timeout = {ACT_S:.0f}"
-"""The server ends a session whose node fell silent, so that nothing of it takes effect later."""
+"""Makes the server close the session of an unresponsive node, so that its statements cannot take effect later."""
 
 
 class MysqlDriver:
-    """See Driver. A statement that changes users takes effect at once, whatever becomes of the next."""
+    """The Driver for MySQL. Account statements commit immediately, so a later failure does not roll them back."""
 
     username_template = (
         '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time)'
@@ -43,17 +44,14 @@ class MysqlDriver:
         self._threads = Threads("mysql")
 
     def check(self, target: Target) -> None:
-        """See Driver."""
         _parameters(target)
 
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
-        """See Driver."""
         await self._threads(_run, target, texts, until)
 
     async def drop(
         self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        """See Driver."""
         return await self._threads(_drop, target, users, until)
 
 
@@ -66,14 +64,14 @@ def _drop(target: Target, users: Mapping[str, Sequence[str]], until: Deadline) -
         try:
             cursor.execute(_SESSION)
             cursor.execute("SELECT user, host FROM mysql.user WHERE user IN %s", (list(users),))
-            there: dict[str, list[str]] = {}
-            for found in cursor.fetchall():
-                there.setdefault(found[0], []).append(cursor.mogrify("DROP USER IF EXISTS %s@%s", found))
+            drop_statements: dict[str, list[str]] = {}
+            for account in cursor.fetchall():
+                drop_statements.setdefault(account[0], []).append(cursor.mogrify("DROP USER IF EXISTS %s@%s", account))
         except pymysql.Error as error:
             raise _refusal(error) from None
-        for name, own in users.items():
+        for name, statements in users.items():
             try:
-                for text in (own or there[name]) if name in there else ():
+                for text in (statements or drop_statements[name]) if name in drop_statements else ():
                     until.remaining_s()
                     cursor.execute(text)
                     while cursor.nextset():
@@ -92,7 +90,7 @@ def _drop(target: Target, users: Mapping[str, Sequence[str]], until: Deadline) -
 
 def _run(target: Target, texts: Sequence[str], until: Deadline) -> None:
     with contextlib.closing(_connected(target, until)) as connection, connection.cursor() as cursor:
-        unsure = False  # whether a statement took effect, or may have
+        may_have_applied = False  # whether a statement took effect, or may have
         try:
             cursor.execute(_SESSION)
             for text in texts:
@@ -100,25 +98,25 @@ def _run(target: Target, texts: Sequence[str], until: Deadline) -> None:
                 try:
                     cursor.execute(text)
                 except pymysql.Error as error:
-                    unsure = unsure or _number(error) not in _IN_VAIN
+                    may_have_applied = may_have_applied or _number(error) not in _IN_VAIN
                     raise
-                unsure = True
+                may_have_applied = True
                 while cursor.nextset():
                     pass
         except pymysql.Error as error:
-            raise _refusal(error) if unsure else NothingDone(_refusal(error)) from None
+            raise _refusal(error) if may_have_applied else NothingDone(_refusal(error)) from None
 
 
 def _connected(target: Target, until: Deadline) -> Any:
-    """A connection. Raises NothingDone."""
+    """Open a connection, trying each password. Raises NothingDone."""
     parameters = _parameters(target)
     failure: HoldfastError = FailedPrecondition("the connection has no password: write it to config/<name>")
     for password in target.passwords:
-        left_s = max(1, int(until.remaining_s()))
-        limits = {"connect_timeout": left_s, "read_timeout": left_s, "write_timeout": left_s}
-        given = parameters["password"].replace(PASSWORD, password)
+        remaining_s = max(1, int(until.remaining_s()))
+        limits = {"connect_timeout": remaining_s, "read_timeout": remaining_s, "write_timeout": remaining_s}
+        login_password = parameters["password"].replace(PASSWORD, password)
         try:
-            return pymysql.connect(**{**parameters, **limits, "password": given})
+            return pymysql.connect(**{**parameters, **limits, "password": login_password})
         except pymysql.Error as error:
             refused = bool(error.args) and error.args[0] in _REFUSED_LOGINS
             failure = _unreached(error, refused=refused)
@@ -128,17 +126,17 @@ def _connected(target: Target, until: Deadline) -> Any:
 
 
 def _parameters(target: Target) -> dict[str, Any]:
-    """What the library is given, but for the password. Raises InvalidArgument."""
-    found = _URL.fullmatch(target.url)
-    if found is None:
+    """Parse the DSN into PyMySQL arguments, leaving the password placeholder in place. Raises InvalidArgument."""
+    dsn = _URL.fullmatch(target.url)
+    if dsn is None:
         raise InvalidArgument(
             "connection_url is not a valid MySQL DSN: use {{username}}:{{password}}@tcp(host:3306)/",
             field="connection_url",
         )
-    host, _, port = found["address"].rpartition(":") if ":" in found["address"] else (found["address"], "", "3306")
-    more = {name: values[-1] for name, values in parse_qs(found["more"] or "").items()}
-    tls = more.pop("tls", "")
-    if more or tls not in ("", "false", "true", "skip-verify", "preferred") or not port.isdecimal():
+    host, _, port = dsn["address"].rpartition(":") if ":" in dsn["address"] else (dsn["address"], "", "3306")
+    options = {name: values[-1] for name, values in parse_qs(dsn["more"] or "").items()}
+    tls = options.pop("tls", "")
+    if options or tls not in ("", "false", "true", "skip-verify", "preferred") or not port.isdecimal():
         raise InvalidArgument(
             "connection_url supports only the option tls, with true, skip-verify, preferred or false, and a"
             " numeric port",
@@ -147,14 +145,14 @@ def _parameters(target: Target) -> dict[str, Any]:
     return {
         "host": host.strip("[]"),
         "port": int(port),
-        "user": found["user"].replace(USERNAME, target.username),
-        "password": found["password"],
-        "database": found["database"] or None,
+        "user": dsn["user"].replace(USERNAME, target.username),
+        "password": dsn["password"],
+        "database": dsn["database"] or None,
         "charset": "utf8mb4",
         "autocommit": True,
-        "client_flag": CLIENT.MULTI_STATEMENTS,  # the server splits them
+        "client_flag": CLIENT.MULTI_STATEMENTS,  # the server splits the statements
         "ssl_disabled": tls == "false",
-        "ssl": _tls(verified=tls == "true") if tls in ("true", "skip-verify") else None,  # else where the server can
+        "ssl": _tls(verified=tls == "true") if tls in ("true", "skip-verify") else None,  # None: opportunistic
         "local_infile": False,
     }
 
@@ -180,7 +178,7 @@ def _number(error: Any) -> int:
 
 
 def _refusal(error: Any) -> HoldfastError:
-    """Of a statement. The number says what it is; the text may quote the statement."""
+    """Translate a statement's error, using only its number because the message may quote the statement."""
     number = _number(error)
     if number in (0, 1205, 2006, 2013):
         return Unavailable(f"the database aborted the operation (error {number}): check its log, then retry")

@@ -1,4 +1,4 @@
-"""New passwords: by the connection's password policy, or as Vault makes them."""
+"""Password generation, using the connection's password policy or Vault's default rules."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ _GROUPS = ("abcdefghijklmnopqrstuvwxyz", "ABCDEFGHIJKLMNOPQRSTUVWXYZ", "01234567
 
 
 async def new_password(context: HandlerContext | PeriodicContext, config: Config) -> str:
-    """One that stands in SQL as it is. Raises FailedPrecondition for a policy that would make others."""
+    """Generate a password that needs no SQL escaping. Raises FailedPrecondition if the policy cannot guarantee that."""
     if config.password_policy:
         return await context.make_password(config.password_policy, without=QUOTED)
-    while True:  # one in four passes
+    while True:  # about one candidate in four is accepted
         password = random_text(_LENGTH, context.random_bytes, "".join(_GROUPS))
         if password[0] != "-" and all(set(group).intersection(password) for group in _GROUPS):
             return password

@@ -1,4 +1,4 @@
-"""PostgreSQL, by psycopg: asyncio through and through, and the server itself splits texts into statements."""
+"""The PostgreSQL driver. It uses psycopg's asyncio API, and the server splits SQL strings into statements."""
 
 from __future__ import annotations
 
@@ -16,22 +16,23 @@ from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 _MARKS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
-"""What stands for the placeholders while libpq reads a URL, so that no value has to be quoted for it."""
+"""Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
 
 _REFUSED = ("service", "servicefile", "passfile")
-"""Files of the node that could lead it elsewhere."""
+"""Forbidden URL options: they name local files that could redirect the connection."""
 
 _BEGIN = f"""BEGIN;
 SET LOCAL statement_timeout = '{ACT_S:.0f}s';
 SET LOCAL idle_in_transaction_session_timeout = '{ACT_S:.0f}s';
 SELECT pg_advisory_xact_lock(7453060912846211)""".encode()
-"""The server ends a session whose node fell silent, so that nothing of it takes effect later. One after the other:
-PostgreSQL refuses grants on one table that come at once ("tuple concurrently updated")."""
+"""Starts a transaction. The timeouts stop an unresponsive node's statements from taking effect later. The lock
+serializes transactions, because concurrent grants on one table fail with "tuple concurrently updated".
+"""
 
 _KEPT_S = 5.0
 
 _NAME_MAX = 63
-"""PostgreSQL cuts longer names where it makes a user, and finds none by them where it compares texts."""
+"""The maximum length of a role name. PostgreSQL truncates longer names on creation, but not in string comparisons."""
 
 _LOCK_OUT = """DO $holdfast$ DECLARE who text; session int; BEGIN
   FOREACH who IN ARRAY {{names}} LOOP
@@ -48,7 +49,9 @@ _LOCK_OUT = """DO $holdfast$ DECLARE who text; session int; BEGIN
     END;
   END LOOP;
 END $holdfast$"""
-"""Comes before users are dropped, and holds where that fails. What the administrator may not do is left out."""
+"""Disables logins and terminates sessions before users are dropped, and remains in effect if the drop fails. Steps that
+the administrator lacks the privileges for are skipped.
+"""
 
 _DROP = """DO $holdfast$ DECLARE who text; BEGIN
   FOREACH who IN ARRAY {{names}} LOOP
@@ -63,13 +66,12 @@ _DROP = """DO $holdfast$ DECLARE who text; BEGIN
     END;
   END LOOP;
 END $holdfast$"""
-"""Takes away what was granted. DROP OWNED would drop tables, too: a user that owns any stays until somebody gives them
-to another. Of many, those that cannot be dropped are left; of one, it is said why."""
+"""Revokes privileges and drops users. DROP OWNED would also drop tables, so a user that owns objects remains until they
+are reassigned. In a batch, failures are skipped; for a single user, the error is raised.
+"""
 
 
 class PostgresDriver:
-    """See Driver."""
-
     username_template = (
         '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time)'
         " | truncate 63 }}"
@@ -81,11 +83,9 @@ class PostgresDriver:
         self._kept = _Kept()
 
     def check(self, target: Target) -> None:
-        """See Driver."""
         _parameters(target, "")
 
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
-        """See Driver."""
         async with self._connected(target, until, anew=not texts) as connection:
             try:
                 await connection.execute(_BEGIN)
@@ -94,9 +94,10 @@ class PostgresDriver:
                     await connection.execute(text.encode())
                 until.remaining_s()
             except errors.Error as error:
-                # An error outside of a transaction: one of the statements has ended it, and may have done more.
-                in_vain = connection.info.transaction_status is TransactionStatus.INERROR
-                raise NothingDone(_refusal(error)) if in_vain else _refusal(error) from None
+                # If the transaction is not in the failed state, a statement ended it, and changes may have been
+                # committed.
+                rolled_back = connection.info.transaction_status is TransactionStatus.INERROR
+                raise NothingDone(_refusal(error)) if rolled_back else _refusal(error) from None
             try:
                 await connection.execute(b"COMMIT")
             except errors.Error as error:
@@ -105,21 +106,24 @@ class PostgresDriver:
     async def drop(
         self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        """See Driver. All are locked out together, and those without texts of their own dropped together: what a
-        transaction costs is many times what dropping a user does."""
+        """Implement `Driver.drop`. Lock out all users in one transaction, and drop those without custom statements in
+        another, because a transaction costs much more than dropping a user.
+        """
         names = {name[:_NAME_MAX]: name for name in users}
-        users = {cut: users[name] for cut, name in names.items()}
+        users = {truncated: users[name] for truncated, name in names.items()}
         async with self._connected(target, until, anew=False) as connection:
             try:
                 await connection.execute(_whole(_about(_LOCK_OUT, list(users))))
                 if plain := [name for name, texts in users.items() if not texts]:
                     await connection.execute(_whole(_about(_DROP, plain)))
-                found = await connection.execute("SELECT rolname FROM pg_roles WHERE rolname = ANY (%s)", [list(users)])
-                left = [name for (name,) in await found.fetchall()]
+                cursor = await connection.execute(
+                    "SELECT rolname FROM pg_roles WHERE rolname = ANY (%s)", [list(users)]
+                )
+                remaining = [name for (name,) in await cursor.fetchall()]
             except errors.Error as error:
                 raise _refusal(error) from None
-            outcomes: dict[str, HoldfastError | None] = {name: None for name in users if name not in left}
-            for name in left:
+            outcomes: dict[str, HoldfastError | None] = {name: None for name in users if name not in remaining}
+            for name in remaining:
                 try:
                     until.remaining_s()
                 except Unavailable:
@@ -134,12 +138,11 @@ class PostgresDriver:
                     if connection.closed:
                         break
                     await connection.execute(b"ROLLBACK")
-            return {names[cut]: outcome for cut, outcome in outcomes.items()}
+            return {names[truncated]: outcome for truncated, outcome in outcomes.items()}
 
     @contextlib.asynccontextmanager
     async def _connected(self, target: Target, until: Deadline, *, anew: bool) -> AsyncIterator[Any]:
-        """A connection: one that was used a moment ago, unless it is to be made anew. It is closed if anything fails,
-        whatever is under way. Raises NothingDone."""
+        """Provide a pooled connection, or a new one if `anew` is set. Close it on any exception. Raises NothingDone."""
         connection = None if anew else await self._kept.take(target)
         if connection is None:
             connection = await _connect(target, until)
@@ -152,18 +155,18 @@ class PostgresDriver:
 
 
 class _Kept:
-    """Connections that were used a moment ago: making one costs more than making a user."""
+    """A pool of recently used connections. Connecting costs more than creating a user."""
 
     def __init__(self) -> None:
         self._idle: dict[Target, list[tuple[asyncio.AbstractEventLoop, Any]]] = {}
 
     async def take(self, target: Target) -> Any:
-        """One that works, as if it were new; None when there is none."""
+        """Return a working connection with its session state reset, or None if the pool has none."""
         loop = asyncio.get_running_loop()
         while idle := self._idle.get(target):
-            kept_by, connection = idle.pop()
+            owner_loop, connection = idle.pop()
             try:
-                if kept_by is loop:
+                if owner_loop is loop:
                     await connection.execute(b"DISCARD ALL")
                     return connection
             except errors.Error:
@@ -175,7 +178,7 @@ class _Kept:
         return None
 
     def keep(self, target: Target, connection: Any) -> None:
-        """Keep one for a moment."""
+        """Return a connection to the pool for `_KEPT_S` seconds."""
         loop = asyncio.get_running_loop()
         self._idle.setdefault(target, []).append((loop, connection))
         loop.call_later(_KEPT_S, self._end, target, (loop, connection))
@@ -193,17 +196,17 @@ DRIVER = PostgresDriver()
 
 
 def _whole(*texts: str) -> bytes:
-    """Texts as one transaction, sent at once."""
+    """Join statements into one transaction that is sent in a single round trip."""
     return b";\n".join([_BEGIN, *(text.encode() for text in texts), b"COMMIT"])
 
 
 def _about(text: str, names: Sequence[str]) -> str:
-    """A text about users."""
+    """Substitute an SQL array of user names for {{names}}."""
     return text.replace("{{names}}", f"{sql.Literal(list(names)).as_string(None)}::text[]")
 
 
 async def _connect(target: Target, until: Deadline) -> Any:
-    """A new connection. Raises NothingDone."""
+    """Open a connection, trying each password. Raises NothingDone."""
     for number, password in enumerate(target.passwords, 1):
         parameters = _parameters(target, password)
         try:
@@ -218,42 +221,47 @@ async def _connect(target: Target, until: Deadline) -> Any:
 
 
 def _parameters(target: Target, password: str) -> dict[str, Any]:
-    """What libpq is given. Raises InvalidArgument."""
+    """Parse the URL into libpq connection parameters. Raises InvalidArgument."""
     url, values = target.url, {USERNAME: target.username, PASSWORD: password}
     for placeholder, mark in _MARKS.items():
         url = url.replace(placeholder, mark)
     try:
-        found = conninfo.conninfo_to_dict(url)
-    except errors.Error:  # which quotes it
+        parameters = conninfo.conninfo_to_dict(url)
+    except errors.Error:  # its message quotes the URL
         raise InvalidArgument(
             "connection_url is not a valid PostgreSQL URL: use"
             " postgresql://{{username}}:{{password}}@host:5432/database",
             field="connection_url",
         ) from None
-    for name, value in found.items():
+    for name, value in parameters.items():
         for placeholder, mark in _MARKS.items():
             value = str(value).replace(mark, values[placeholder])
-        found[name] = value
-    if not (found.get("host") or found.get("hostaddr")):
+        parameters[name] = value
+    if not (parameters.get("host") or parameters.get("hostaddr")):
         raise InvalidArgument("connection_url names no host", field="connection_url")
-    if used := [name for name in _REFUSED if name in found]:
+    if used := [name for name in _REFUSED if name in parameters]:
         raise InvalidArgument(
             f"connection_url must not contain {used[0]}: write the values themselves into the URL",
             field="connection_url",
         )
-    return {"application_name": "holdfast", **found, "gssencmode": "disable"}
+    return {"application_name": "holdfast", **parameters, "gssencmode": "disable"}
 
 
 def _is_login(error: Any) -> bool:
-    """Whether the server refused who logs in. While connecting the library gives no code, and its text may be in any
-    language: every refusal by a server that answered begins with FATAL, translated or not, and another password is
-    tried then."""
+    """Return whether a connection error may be an authentication failure, so that the next password should be tried.
+
+    The library reports no error code while connecting, and the server's message may be in any language, so every
+    connection failure other than a timeout counts.
+    """
     return "connection to server" in str(error) and not isinstance(error, errors.ConnectionTimeout)
 
 
 _TLS_REASONS = (
-    "certificate verify failed", "does not match host name", "server does not support SSL", "root certificate file",
-)  # fmt: skip
+    "certificate verify failed",
+    "does not match host name",
+    "server does not support SSL",
+    "root certificate file",
+)
 """Phrases of libpq that an error may repeat. The rest of its text can quote the connection URL."""
 
 
@@ -276,7 +284,7 @@ def _unreached(error: Any) -> HoldfastError:
 
 
 def _refusal(error: Any) -> HoldfastError:
-    """Of a statement. The name of the error says what it is; its text may quote the statement."""
+    """Translate a statement's error, using only its class and SQLSTATE because the message may quote the statement."""
     if error.sqlstate is None or error.sqlstate[:2] in ("08", "53", "57"):
         return Unavailable(f"the database aborted the operation ({type(error).__name__}): check its log, then retry")
     return FailedPrecondition(

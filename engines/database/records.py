@@ -1,8 +1,8 @@
-"""What is stored in a mount's view:
+"""The database engine's stored records. The layout of the mount's view:
 
 config/<name>        a connection (`Config`)
-roles/<name>         how users are made (`Role`)
-static-roles/<name>  a user whose password is changed by time (`StaticRole`)
+roles/<name>         a dynamic role (`Role`)
+static-roles/<name>  a static role (`StaticRole`)
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
@@ -21,11 +21,11 @@ from holdfast.proto.errors import InvalidArgument
 CONFIG, ROLES, STATIC = "config", "roles", "static-roles"
 
 STATEMENTS_BYTES_MAX = 8 * 1024
-"""Of all statements of a kind. What takes users back is kept with each lease, too."""
+"""The maximum total size of one statements parameter. Revocation statements are also stored with every lease."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """A connection. Members as Vault's. next_password: what the password is being changed to; empty when it is not."""
+    """A connection, with Vault's fields. `next_password` is the pending password during a rotation, otherwise empty."""
 
     format: int = 1
     plugin_name: str
@@ -45,7 +45,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def target(self) -> Target:
-        """Where it leads."""
+        """The address and credentials to connect with."""
         passwords = (self.password, self.next_password) if self.next_password else (self.password,)
         return Target(self.connection_url, self.username, passwords)
 
@@ -54,7 +54,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """How users are made, and for how long, in seconds; 0 for what the mount says."""
+    """A role for dynamic users. TTLs are in seconds; 0 selects the mount's value."""
 
     format: int = 1
     db_name: str
@@ -68,7 +68,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
-    """A user whose password is changed by time."""
+    """An existing database user whose password is rotated on a schedule."""
 
     username: str
     db_name: str
@@ -85,13 +85,13 @@ Stored = TypeVar("Stored", Config, Role, StaticRole)
 
 @dataclass(frozen=True, kw_only=True)
 class Statements(Field):
-    """SQL: a text, or a list of texts. Commas separate nothing in it."""
+    """A parameter that takes an SQL string or a list of SQL strings. Commas are not treated as separators."""
 
     default: Any = None
     kind: ClassVar[str] = "list of strings"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a tuple of str."""
+        """Validate the value and return a tuple of the non-blank strings."""
         texts = [value] if isinstance(value, str) else value
         if not isinstance(texts, list | tuple) or not all(isinstance(text, str) for text in texts):
             raise InvalidArgument(f"{name} must be an SQL string or a list of SQL strings", field=name)
@@ -102,28 +102,27 @@ class Statements(Field):
         return tuple(text for text in texts if text.strip())
 
     def schema(self) -> dict[str, Any]:
-        """See Field."""
         return {"type": ["array", "string"], "items": {"type": "string"}}
 
 
 async def find(view: StorageView, folder: str, name: str, kind: type[Stored]) -> Stored | None:
-    """What is stored under a name."""
+    """Return the record with this name, or None."""
     return await records.find(view, f"{folder}/{name}", kind)
 
 
 async def connection(view: StorageView, name: str) -> Config:
-    """The connection that a request needs. Raises InvalidArgument, which is how Vault's clients know it."""
-    found = await find(view, CONFIG, name, Config)
-    if found is None:
+    """Return a connection. Raises InvalidArgument if it does not exist, as Vault clients expect."""
+    config = await find(view, CONFIG, name, Config)
+    if config is None:
         raise InvalidArgument("the connection does not exist: create it at config/<name>", field="name")
-    return found
+    return config
 
 
 def save(view: StorageView, folder: str, name: str, record: Config | Role) -> None:
-    """Store it."""
+    """Store a connection or a role."""
     records.save(view, f"{folder}/{name}", record)
 
 
 def _torn(text: str) -> bool:
-    """Whether it holds half a character."""
+    """Return whether the string contains a lone surrogate."""
     return any("\ud800" <= character <= "\udfff" for character in text)

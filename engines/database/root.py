@@ -1,4 +1,4 @@
-"""The password of the user that the engine itself logs in as: changed to one that nobody is shown."""
+"""Root credential rotation: replaces the password that the engine connects with. The new one is never returned."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from holdfast.proto.errors import FailedPrecondition
 
 
 class RootPassword:
-    """See the module."""
+    """Handles `rotate-root/<name>` and completes interrupted rotations."""
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
@@ -21,7 +21,7 @@ class RootPassword:
         self.piece = self._rotation.piece
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Change the password of a connection."""
+        """Rotate the password of a connection."""
         config = await connection(view, ctx.fields["name"])
         if not config.username or not config.password or PASSWORD not in config.connection_url:
             raise FailedPrecondition(

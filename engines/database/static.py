@@ -1,4 +1,4 @@
-"""Static roles: users that were there before, whose password the engine changes by time or when it is asked to."""
+"""Static roles: existing database users whose passwords are rotated on a schedule or on request."""
 
 from __future__ import annotations
 
@@ -61,14 +61,14 @@ _MEMBERS: Mapping[str, Field] = {
 
 
 class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
-    """See the module."""
+    """Handles `static-roles`, `static-creds` and `rotate-role`."""
 
     def __init__(self, connections: Connections) -> None:
         super().__init__(STATIC, StaticRole)
         self._connections = connections
 
     def paths(self) -> Sequence[PathSpec]:
-        """Their part of the engine's."""
+        """Return the routes for static roles."""
         return (
             *self.record_paths(
                 OperationSpec(
@@ -93,14 +93,14 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         )
 
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Their names, and why the passwords of some cannot be changed."""
+        """List the static roles, with the error of each role whose rotation is failing."""
         names, warnings = await names_in(ctx, view, STATIC)
         roles = {name: await find(view, STATIC, name, StaticRole) async for name in paced(names)}
         failing = {name: {"rotation_problem": role.problem} for name, role in roles.items() if role and role.tries}
         return Response(data={"keys": names, **({"key_info": failing} if failing else {})}, warnings=warnings)
 
     def shown(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
-        """As Vault has it."""
+        """Describe a static role in Vault's format."""
         return {
             "db_name": record.db_name,
             "username": record.username,
@@ -177,7 +177,7 @@ def _made(sent: Mapping[str, Any]) -> StaticRole:
 
 
 def _changed(role: StaticRole, sent: Mapping[str, Any]) -> StaticRole:
-    """The role with what was sent. Raises InvalidArgument."""
+    """Return the role with the request's parameters applied. Raises InvalidArgument."""
     if sent.get("username", role.username) != role.username:
         raise InvalidArgument("the username of a static role cannot be changed: create another role", field="username")
     if sent.get("rotation_period") and sent.get("rotation_schedule"):

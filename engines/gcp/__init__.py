@@ -1,4 +1,4 @@
-"""Keys and tokens of Google Cloud's service accounts, which are made for them or there already."""
+"""The Google Cloud secrets engine: keys and access tokens for generated or existing service accounts."""
 
 from holdfast.engines.gcp.engine import GcpEngine
 

@@ -1,7 +1,7 @@
-"""Service accounts that secrets are given of: those that are made (`roleset`), and those that were there before
-(`static-account`).
+"""Rolesets (service accounts that the engine creates) and static accounts (existing service accounts).
 
-What is made is doomed first, and spared when it is stored. So whatever is interrupted is removed.
+Each new resource is scheduled for deletion before it is created, and the deletion is cancelled when its record is
+stored. An interrupted operation therefore leaves no orphaned resources.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _HELP = {
 
 
 class Accounts(Folder[Account]):
-    """Those of a folder: ROLESETS or STATIC. new_key: makes a private key."""
+    """Handles the accounts in `folder` (ROLESETS or STATIC). `new_key` generates a private key."""
 
     def __init__(
         self, folder: str, google: Google, threads: Threads, secrets: Secrets, new_key: Callable[[], str]
@@ -65,7 +65,7 @@ class Accounts(Folder[Account]):
         self._new_key = new_key
 
     def paths(self) -> Sequence[PathSpec]:
-        """Their part of the engine's."""
+        """Return the routes for this kind of account."""
         folder = self.path
         rotations = {
             "rotate-key": (
@@ -73,13 +73,13 @@ class Accounts(Folder[Account]):
                 "Rotates the key that is used to generate access tokens.",
             )
         }
-        older = []
+        legacy_paths = []
         if folder == ROLESETS:
             rotations["rotate"] = (
                 OperationSpec(self.rotate, "Replace the service account."),
                 "Replaces the roleset's service account with a new one.",
             )
-            older = [self._token("token/{name}"), self._key("key/{name}")]
+            legacy_paths = [self._token("token/{name}"), self._key("key/{name}")]
         return (
             *self.record_paths(
                 OperationSpec(
@@ -91,31 +91,36 @@ class Accounts(Folder[Account]):
             ),
             self.list_path(f"{folder}s", "The names of the entries."),
             *(
-                PathSpec(f"{folder}/{{name}}/{path}", {Operation.UPDATE: operation}, what, captures=self.captures)
-                for path, (operation, what) in rotations.items()
+                PathSpec(
+                    f"{folder}/{{name}}/{path}", {Operation.UPDATE: operation}, description, captures=self.captures
+                )
+                for path, (operation, description) in rotations.items()
             ),
             self._token(f"{folder}/{{name}}/token"),
             self._key(f"{folder}/{{name}}/key"),
-            *older,
+            *legacy_paths,
         )
 
     def _token(self, path: str) -> PathSpec:
-        ask = OperationSpec(self.token, "Generate a credential.", writes=True, in_turn=False)
+        operation = OperationSpec(self.token, "Generate a credential.", writes=True, in_turn=False)
         return PathSpec(
-            path, {Operation.READ: ask, Operation.UPDATE: ask}, "Generates access tokens.", captures=self.captures
+            path,
+            {Operation.READ: operation, Operation.UPDATE: operation},
+            "Generates access tokens.",
+            captures=self.captures,
         )
 
     def _key(self, path: str) -> PathSpec:
-        ask = OperationSpec(self.key, "Generate a credential.", KEY_MEMBERS, writes=True, in_turn=False)
+        operation = OperationSpec(self.key, "Generate a credential.", KEY_MEMBERS, writes=True, in_turn=False)
         return PathSpec(
             path,
-            {Operation.READ: ask, Operation.UPDATE: ask},
+            {Operation.READ: operation, Operation.UPDATE: operation},
             "Generates service account keys.",
             captures=self.captures,
         )
 
     def shown(self, name: str, record: Account) -> dict[str, Any]:  # noqa: ARG002
-        """Without its key, as Vault has it."""
+        """Describe an account in Vault's format, without its private key."""
         project = record.project or project_of(record.email)
         return {
             "service_account_email": record.email,
@@ -127,53 +132,53 @@ class Accounts(Folder[Account]):
         }
 
     async def token(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """An access token."""
+        """Generate an access token."""
         return await self._secrets.token(ctx, view, await self.load(ctx, view))
 
     async def key(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A key."""
+        """Generate a service account key."""
         return await self._secrets.key(ctx, view, await self.load(ctx, view))
 
-    # --- making, changing and removing
+    # --- create, update and delete
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make an account, or change what it may do: then one that was made is made anew."""
-        sent = {key: value for key, value in ctx.data.items() if value is not None}
-        email = sent.pop("service_account_email", "")
+        """Create or update an account. Changing a roleset's bindings replaces its service account."""
+        parameters = {key: value for key, value in ctx.data.items() if value is not None}
+        email = parameters.pop("service_account_email", "")
         before = await self.find(ctx, view)
         if before is None:
-            needed = "project" if self.path == ROLESETS else "service_account_email"
-            if not (sent.get("project") or email):
-                raise InvalidArgument(f"{needed} is missing", field=needed)
-            if self.path == ROLESETS and not sent.get("bindings"):
+            required = "project" if self.path == ROLESETS else "service_account_email"
+            if not (parameters.get("project") or email):
+                raise InvalidArgument(f"{required} is missing", field=required)
+            if self.path == ROLESETS and not parameters.get("bindings"):
                 raise InvalidArgument(
                     "bindings is missing: the service account would have no permissions", field="bindings"
                 )
-            after = Account(email=email, **{"token_scopes": EVERYTHING, **sent})
+            after = Account(email=email, **{"token_scopes": EVERYTHING, **parameters})
             return await self._made(ctx, view, None, after)
-        for name, value in (("email", email), *((name, sent.get(name)) for name in ("project", "secret_type"))):
+        for name, value in (("email", email), *((name, parameters.get(name)) for name in ("project", "secret_type"))):
             if value and value != getattr(before, name):
                 raise InvalidArgument(f"{name} cannot be changed: create another account", field=name)
-        after = msgspec.structs.replace(before, **sent)
+        after = msgspec.structs.replace(before, **parameters)
         if after.bindings == before.bindings:
             self.save(ctx, view, after)
             return Response()
         return await self._made(ctx, view, before, after)
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make the account anew."""
+        """Replace a roleset's service account."""
         account = await self.load(ctx, view)
         return await self._made(ctx, view, account, account)
 
     async def rotate_key(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Change the key that tokens are asked for with."""
+        """Rotate the key that is used to request access tokens."""
         account = await self.load(ctx, view)
         if account.secret_type != TOKEN:
             raise FailedPrecondition("this account has no key to rotate: its secret_type is service_account_key")
         return await self._made(ctx, view, account, account, key_only=True)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Forget an account, and have removed what was made for it."""
+        """Delete an account's record, and schedule the deletion of the resources created for it."""
         account = await self.find(ctx, view)
         if account is not None:
             self._remove(ctx, view, account)
@@ -183,34 +188,40 @@ class Accounts(Folder[Account]):
         doom(view, ctx.random_bytes(12).hex(), self._doomed(account, **how), ctx.now.timestamp())
 
     def _doomed(self, account: Account, *, key_only: bool = False, beside: Account | None = None) -> Doomed:
-        """What to remove of an account. beside: the record that stays, which may be about the same account: what that
-        says it may do, it goes on doing."""
+        """Return the resources of an account to delete.
+
+        `beside` is the record that remains. If it refers to the same service account, its bindings are preserved.
+        """
         key = fingerprint(account.private_key) if account.private_key else ""
         if key_only:
             return Doomed(email=account.email, key=key)
         same = beside is not None and beside.email == account.email
-        ends = bindings.without(account.bindings, beside.bindings) if beside and same else account.bindings
-        return Doomed(email=account.email, key=key, bindings=ends, whole=self.path == ROLESETS)
+        removed_bindings = bindings.without(account.bindings, beside.bindings) if beside and same else account.bindings
+        return Doomed(email=account.email, key=key, bindings=removed_bindings, whole=self.path == ROLESETS)
 
     async def _made(
         self, ctx: HandlerContext, view: StorageView, before: Account | None, after: Account, *, key_only: bool = False
     ) -> Response:
-        """Make what an account needs, store it, and have removed what it replaces. key_only: whether that is a key."""
-        asker = (await load_config(view)).asker(ctx.now)
+        """Create an account's resources, store its record, and schedule the deletion of the resources that they
+        replace.
+
+        With `key_only`, only the key is replaced.
+        """
+        auth = (await load_config(view)).asker(ctx.now)
         account_id = _account_id(ctx) if self.path == ROLESETS and not key_only else ""
         if account_id:
             after = msgspec.structs.replace(after, email=email_of(account_id, after.project))
         if after.secret_type == TOKEN:
             after = msgspec.structs.replace(after, private_key=await ctx.compute(self._new_key), private_key_id="")
         intent = ctx.random_bytes(12).hex()
-        doomed = self._doomed(after, key_only=key_only, beside=before)
-        due = doom(view, intent, doomed, ctx.now.timestamp() + LATE_S)
+        deletion = self._doomed(after, key_only=key_only, beside=before)
+        due = doom(view, intent, deletion, ctx.now.timestamp() + LATE_S)
         key_id = ""
 
         async def do(context: ActContext) -> None:
             nonlocal key_id
             roles = {} if key_only else bindings.read(after.bindings)
-            key_id = await self._threads(self._make, asker, after, account_id, roles, context.until)
+            key_id = await self._threads(self._make, auth, after, account_id, roles, context.until)
 
         async def record(view: StorageView) -> None:
             if await self.find(ctx, view) != before:
@@ -226,19 +237,19 @@ class Accounts(Folder[Account]):
         return Response(act=Act(do=do, record=record, forget=forget))
 
     def _make(self, asker: Asker, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline) -> str:
-        steps, made = list[Callable[[], Any]](), list[str]()
+        steps, key_ids = list[Callable[[], Any]](), list[str]()
         if account_id:
             steps.append(partial(self._google.make_account, asker, account.project, account_id, "Holdfast", until))
         if roles:
             steps.append(partial(self._google.bind, asker, account.email, roles, until))
         if account.private_key:
             public = certificate(account.private_key, asker.now, asker.now + _TOKEN_KEY_LIVES)
-            steps.append(lambda: made.append(self._google.add_key(asker, account.email, public, until)))
+            steps.append(lambda: key_ids.append(self._google.add_key(asker, account.email, public, until)))
         in_order(*steps)
-        return made[0] if made else ""
+        return key_ids[0] if key_ids else ""
 
 
 def _account_id(ctx: HandlerContext) -> str:
-    """6 to 30 lower-case letters, digits and -, of which the first is a letter."""
+    """Generate a service account id: 6 to 30 lowercase letters, digits and hyphens, starting with a letter."""
     name = re.sub("[^a-z0-9]+", "-", ctx.fields["name"].lower()).strip("-")[:12].strip("-")
     return f"vault{name}-{ctx.random_bytes(6).hex()}"

@@ -1,4 +1,4 @@
-"""What a service account may do: roles by resource, as Vault writes them, and the policies of IAM that say so. Pure.
+"""Parsing of Vault's HCL bindings (IAM roles by resource), and the corresponding edits to IAM policies. No I/O.
 
 resource "//cloudresourcemanager.googleapis.com/projects/shop" {
   roles = ["roles/viewer"]
@@ -27,15 +27,19 @@ _PLACES = (
     (r"projects/[^/]+/(locations/[^/]+/)?secrets/[^/]+", "secretmanager", "v1", "GET"),
     (r"projects/[^/]+/locations/[^/]+/keyRings/[^/]+(/cryptoKeys/[^/]+)?", "cloudkms", "v1", "GET"),
 )
-"""Resources, and the service, its version, and the method by which their policies are read."""
+"""For each supported resource type: its name pattern, service, API version and the HTTP method of getIamPolicy."""
 
 _BUCKET = re.compile(r"(?:b|buckets)/([^/]+)")
 
 
 @dataclass(frozen=True)
 class PolicyPlace:
-    """Where a resource's policy is. read: method, path and body. write: method and path. wrapped: whether it is written
-    inside an object."""
+    """The API endpoint of a resource's IAM policy.
+
+    read: the method, path and body that read the policy.
+    write: the method and path that write it.
+    wrapped: whether the request body is {"policy": ...} instead of the bare policy.
+    """
 
     service: str
     read: tuple[str, str, Any]
@@ -44,18 +48,19 @@ class PolicyPlace:
 
 
 def place(resource: str) -> PolicyPlace | None:
-    """Of a resource, by its full or relative name; None for a kind that is not known here.
+    """Return the policy endpoint for a full or relative resource name, or None for an unsupported resource type.
 
-    Version 3 is asked for: others lack the conditions of bindings, which writing them back would lose."""
+    Policy version 3 is requested because earlier versions omit binding conditions, which a write would then lose.
+    """
     path = re.sub(r"^(https:)?//[^/]+/(storage/v1/)?", "", resource).strip("/")
     for pattern, service, version, method in _PLACES:
         if re.fullmatch(pattern, path):
             base = f"/{version}{quoted(*path.split('/'))}"
             if service == "cloudresourcemanager":
-                asked: tuple[str, Any] = "", {"options": {"requestedPolicyVersion": 3}}
+                query_and_body: tuple[str, Any] = "", {"options": {"requestedPolicyVersion": 3}}
             else:
-                asked = "?options.requestedPolicyVersion=3", {} if method == "POST" else None
-            read = (method, f"{base}:getIamPolicy{asked[0]}", asked[1])
+                query_and_body = "?options.requestedPolicyVersion=3", {} if method == "POST" else None
+            read = (method, f"{base}:getIamPolicy{query_and_body[0]}", query_and_body[1])
             return PolicyPlace(service, read, ("POST", f"{base}:setIamPolicy"))
     if bucket := _BUCKET.fullmatch(path):
         base = f"/storage/v1/b{quoted(bucket[1])}/iam"
@@ -65,8 +70,8 @@ def place(resource: str) -> PolicyPlace | None:
 
 
 def read(text: str) -> Bindings:
-    """Roles by resource. Raises Misplaced."""
-    found: Bindings = {}
+    """Parse bindings into roles by resource. Raises HclError."""
+    bindings: Bindings = {}
     for item in parse(text).items:
         body = item.value.value
         if item.key != "resource" or len(item.labels) != 1 or not isinstance(body, Body):
@@ -74,65 +79,78 @@ def read(text: str) -> Bindings:
         if place(item.labels[0]) is None:
             refuse(item.at, "this type of resource is not supported: see the documentation of the GCP engine")
         lists = [member.value.value for member in body.items if member.key == "roles"]
-        roles = [role.value for one in lists for role in one] if all(isinstance(one, list) for one in lists) else []
+        roles = (
+            [role.value for role_list in lists for role in role_list]
+            if all(isinstance(role_list, list) for role_list in lists)
+            else []
+        )
         if not roles or not all(isinstance(role, str) and "roles/" in role for role in roles):
             refuse(item.at, 'a resource must have roles, such as ["roles/viewer"]')
         if any("*" in name for name in (item.labels[0], *roles)):
             refuse(item.at, "* is not a wildcard here: name each resource and each role")
-        found.setdefault(item.labels[0], []).extend(roles)
-    return found
+        bindings.setdefault(item.labels[0], []).extend(roles)
+    return bindings
 
 
 def without(text: str, other: str) -> str:
-    """The bindings of a text that another one lacks."""
-    kept = {(_policy_of(resource), role) for resource, roles in read(other).items() for role in roles}
-    left = {name: [one for one in roles if (_policy_of(name), one) not in kept] for name, roles in read(text).items()}
+    """Return the bindings that are in `text` but not in `other`, as HCL."""
+    retained = {(_policy_of(resource), role) for resource, roles in read(other).items() for role in roles}
+    remaining = {
+        name: [role_name for role_name in roles if (_policy_of(name), role_name) not in retained]
+        for name, roles in read(text).items()
+    }
     return "\n".join(
         f"resource {json.dumps(name, ensure_ascii=False)} {{ roles = {json.dumps(roles, ensure_ascii=False)} }}"
-        for name, roles in left.items()
+        for name, roles in remaining.items()
         if roles
     )
 
 
 def _policy_of(resource: str) -> str:
-    """The same for all names of a resource."""
-    found = place(resource)
-    return found.write[1] if found else resource
+    """Return a canonical identifier that is the same for all names of a resource."""
+    endpoint = place(resource)
+    return endpoint.write[1] if endpoint else resource
 
 
 @dataclass(frozen=True, kw_only=True)
 class BindingsText(Text):
-    """Bindings as text, or the same in base64."""
+    """A bindings parameter: HCL, optionally base64-encoded."""
 
     bytes_max: int = 16 * 1024
     kind: ClassVar[str] = "bindings"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
+        """Validate the bindings and return them as a decoded string."""
         text = plain(super().read(value, name))
         try:
             read(text)
-        except HclError as misplaced:
-            raise InvalidArgument(f"{name}: {misplaced.located(text).message}", field=name) from None
+        except HclError as error:
+            raise InvalidArgument(f"{name}: {error.located(text).message}", field=name) from None
         except (InvalidArgument, TypeError):
             raise InvalidArgument(f"{name} cannot be parsed", field=name) from None
         return text
 
 
 def changed(policy: Mapping[str, Any], member: str, roles: list[str], *, given: bool) -> dict[str, Any] | None:
-    """A policy in which a member has some roles, or has them no more; None where that is so already. Bindings with
-    conditions are somebody else's. A service account that was deleted is called otherwise, and counts as the same."""
+    """Return the policy with the roles granted to the member (`given`) or revoked, or None if nothing changes.
+
+    Conditional bindings are left untouched. The member's `deleted:` form is treated as the same member.
+    """
     deleted = f"deleted:{member}?uid="
-    bindings, left, same = [dict(one) for one in policy.get("bindings") or ()], set(roles), True
-    for one in bindings:
-        if one.get("condition") or one.get("role") not in left:
+    bindings, pending, unchanged = [dict(binding) for binding in policy.get("bindings") or ()], set(roles), True
+    for binding in bindings:
+        if binding.get("condition") or binding.get("role") not in pending:
             continue
-        left.discard(one["role"])
-        members = [who for who in one.get("members") or () if who != member and not who.startswith(deleted)]
+        pending.discard(binding["role"])
+        members = [
+            principal
+            for principal in binding.get("members") or ()
+            if principal != member and not principal.startswith(deleted)
+        ]
         members += [member] if given else []
-        same = same and sorted(members) == sorted(one.get("members") or ())
-        one["members"] = members
+        unchanged = unchanged and sorted(members) == sorted(binding.get("members") or ())
+        binding["members"] = members
     if given:
-        bindings += [{"role": role, "members": [member]} for role in sorted(left)]
-        same = same and not left
-    return None if same else {**policy, "bindings": [one for one in bindings if one.get("members")]}
+        bindings += [{"role": role, "members": [member]} for role in sorted(pending)]
+        unchanged = unchanged and not pending
+    return None if unchanged else {**policy, "bindings": [binding for binding in bindings if binding.get("members")]}

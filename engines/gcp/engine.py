@@ -1,5 +1,8 @@
-"""The GCP engine's paths, with the meanings of Vault's. Service accounts are in `accounts.py`, what is given of them in
-`secrets.py`, what is asked of Google in `google.py`."""
+"""The GCP engine's routes, compatible with Vault's.
+
+Rolesets and static accounts are in `accounts.py`, credential generation in `secrets.py` and the API client in
+`google.py`.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +76,7 @@ _SPOKEN_FOR = Folder(IMPERSONATED, Impersonated, "account", "The name of the imp
 
 
 class GcpEngine:
-    """Stateless: everything is in the view. google: Google Cloud. make_key: makes a private key."""
+    """The GCP secrets engine. All persistent state is in the storage view. `make_key` generates a private key."""
 
     type = "gcp"
     help = "Dynamic Google Cloud service account keys and access tokens, compatible with Vault's GCP engine."
@@ -89,7 +92,6 @@ class GcpEngine:
         ]
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         token = OperationSpec(self.impersonated_token, "Generate an access token.", writes=True, in_turn=False)
         return (
             PathSpec(
@@ -132,7 +134,7 @@ class GcpEngine:
     # --- configuration
 
     async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Without the key."""
+        """Return the configuration, without the private key."""
         config = await find(view, CONFIG, Config)
         if config is None:
             raise NotFound("the engine is not configured")
@@ -146,12 +148,12 @@ class GcpEngine:
         )
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write it, or change what is sent."""
-        sent = {key: value for key, value in ctx.data.items() if value is not None}
+        """Create or update the configuration. Omitted parameters keep their values."""
+        parameters = {key: value for key, value in ctx.data.items() if value is not None}
         before = await find(view, CONFIG, Config)
-        if text := sent.pop("credentials", ""):
-            sent |= {"credentials": read_credentials(text, "credentials"), "previous": None}
-            if not await ctx.compute(is_key, sent["credentials"].private_key):
+        if text := parameters.pop("credentials", ""):
+            parameters |= {"credentials": read_credentials(text, "credentials"), "previous": None}
+            if not await ctx.compute(is_key, parameters["credentials"].private_key):
                 raise InvalidArgument(
                     "credentials contains no RSA key: send the unmodified JSON key file", field="credentials"
                 )
@@ -159,16 +161,16 @@ class GcpEngine:
             raise InvalidArgument(
                 "credentials is missing: the node's own credentials are never used", field="credentials"
             )
-        after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
+        after = Config(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
         check_url(after.endpoint.replace("{service}", "iam"), "endpoint")
         check_url(after.credentials.token_uri, "credentials")
         save(view, CONFIG, after)
         return Response()
 
     async def rotate_root(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Have another key, and the one before removed when Google knows the other."""
+        """Rotate the engine's own key, and schedule the old key for deletion after the new key has propagated."""
         config, now = await load_config(view), ctx.now.timestamp()
-        asker, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
+        auth, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
         email = config.credentials.client_email
         intent, before = ctx.random_bytes(12).hex(), ctx.random_bytes(12).hex()
         due = doom(view, intent, Doomed(email=email, key=fingerprint(private_key)), now + LATE_S)
@@ -176,7 +178,7 @@ class GcpEngine:
 
         async def do(context: ActContext) -> None:
             nonlocal key_id
-            key_id = await self._threads(self._add_key, asker, email, private_key, context.until)
+            key_id = await self._threads(self._add_key, auth, email, private_key, context.until)
 
         async def record(view: StorageView) -> None:
             old, stored = config.credentials, await find(view, CONFIG, Config)
@@ -196,44 +198,44 @@ class GcpEngine:
         public = certificate(private_key, asker.now, asker.now + _ROOT_KEY_LIVES)
         return self._google.add_key(asker, email, public, until)
 
-    # --- accounts that the engine may speak for
+    # --- impersonated accounts
 
     async def write_impersonated(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make it, or change what is sent."""
-        sent = {key: value for key, value in ctx.data.items() if value}
+        """Create or update an impersonated account. Omitted parameters keep their values."""
+        parameters = {key: value for key, value in ctx.data.items() if value}
         before = await _SPOKEN_FOR.find(ctx, view)
-        email = before.service_account_email if before else sent.get("service_account_email")
-        if not email or sent.get("service_account_email", email) != email:
+        email = before.service_account_email if before else parameters.get("service_account_email")
+        if not email or parameters.get("service_account_email", email) != email:
             raise InvalidArgument(
                 "service_account_email is required at creation and cannot be changed", field="service_account_email"
             )
         if before is None:
             before = Impersonated(service_account_email=email)
-        _SPOKEN_FOR.save(ctx, view, msgspec.structs.replace(before, **sent))
+        _SPOKEN_FOR.save(ctx, view, msgspec.structs.replace(before, **parameters))
         return Response()
 
     async def impersonated_token(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """An access token."""
+        """Generate an access token for an impersonated account."""
         return await self._secrets.impersonated(ctx, view, await _SPOKEN_FOR.load(ctx, view))
 
-    # --- what ends
+    # --- revocation and cleanup
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Remove a key."""
+        """Delete the lease's service account key."""
         await self._secrets.revoke(context, view)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Remove what is doomed."""
+        """Perform the next scheduled deletion that is due."""
         return await do_first_due(context, view, {DOOMED: self._remove_doomed})
 
     async def _remove_doomed(self, context: PeriodicContext, view: StorageView, name: str) -> None:
-        doomed = await find(view, f"{DOOMED}/{name}", Doomed)
-        if doomed is None:
+        deletion = await find(view, f"{DOOMED}/{name}", Doomed)
+        if deletion is None:
             return
 
         async def remove() -> None:
-            asker = (await load_config(view)).asker(context.now)
-            await self._threads(self._remove, asker, doomed, Deadline(ACT_S / 2))
+            auth = (await load_config(view)).asker(context.now)
+            await self._threads(self._remove, auth, deletion, Deadline(ACT_S / 2))
 
         if await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed"):
             view.delete(f"{DOOMED}/{name}")

@@ -1,5 +1,8 @@
-"""Keys of service accounts. They are made here, and Google is given a certificate of the public half: so whoever undoes
-the making knows which key it is, and the private half was nowhere else. Pure."""
+"""Service account keys. No I/O.
+
+Keys are generated locally, and only a certificate of the public key is uploaded. The private key is never sent to
+Google, and a rollback can identify the key by its fingerprint.
+"""
 
 from __future__ import annotations
 
@@ -37,11 +40,11 @@ TOKEN_URI = "https://oauth2.googleapis.com/token"  # noqa: S105  (an address)
 
 _DOMAIN = ".iam.gserviceaccount.com"
 _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
-_PKCS12_PASSWORD = b"notasecret"  # Google's, for everybody
+_PKCS12_PASSWORD = b"notasecret"  # Google's well-known password
 
 
 class Credentials(msgspec.Struct, frozen=True, kw_only=True):
-    """Who asks Google: what a credentials file says."""
+    """The contents of a service account's JSON key file."""
 
     client_email: str
     private_key: str
@@ -54,10 +57,10 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_credentials(text: str, field: str) -> Credentials:
-    """What a credentials file says; see `is_key`. Raises InvalidArgument."""
-    found = json_codec.parse_object(text.encode(), field=field)
+    """Parse a JSON key file. The private key is validated separately by `is_key`. Raises InvalidArgument."""
+    document = json_codec.parse_object(text.encode(), field=field)
     try:
-        return msgspec.convert(found, Credentials)
+        return msgspec.convert(document, Credentials)
     except msgspec.ValidationError:
         # Not chained: the cause may quote the key.
         raise InvalidArgument(
@@ -66,7 +69,7 @@ def read_credentials(text: str, field: str) -> Credentials:
 
 
 def is_key(pem: str) -> bool:
-    """Whether a text of somebody's is an RSA key. Takes some hundredths of a second."""
+    """Return whether untrusted PEM is a valid RSA private key. Takes tens of milliseconds."""
     try:
         return isinstance(private_keys.read(pem.encode()), RSAPrivateKey)
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -74,13 +77,13 @@ def is_key(pem: str) -> bool:
 
 
 def new_key() -> str:
-    """A private key, as PEM. Takes a tenth of a second."""
+    """Generate an RSA private key in PEM. Takes about 100 ms."""
     key = generate_private_key(65_537, 2048)
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 
 
 def fingerprint(pem: str) -> str:
-    """Of the public half of a private key in PEM, or of a public key."""
+    """Return the SHA-256 fingerprint of the public key, given a public or private key in PEM."""
     try:
         public = load_pem_public_key(pem.encode())
     except ValueError:
@@ -89,7 +92,7 @@ def fingerprint(pem: str) -> str:
 
 
 def certificate(private_key: str, now: datetime, ends: datetime) -> x509.Certificate:
-    """What Google is given. The key ends with it, whatever becomes of this cluster."""
+    """Build the self-signed certificate to upload. The key expires with it, even if it is never revoked."""
     key = _private(private_key)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "holdfast")])
     return (
@@ -105,13 +108,13 @@ def certificate(private_key: str, now: datetime, ends: datetime) -> x509.Certifi
 
 
 def email_of(account_id: str, project: str) -> str:
-    """How Google names an account. A project may belong to a domain: example.com:shop."""
+    """Return a service account's email address. The project may be domain-scoped, such as example.com:shop."""
     domain, _, name = project.rpartition(":")
     return f"{account_id}@{name}{'.' if domain else ''}{domain}{_DOMAIN}"
 
 
 def project_of(email: str) -> str:
-    """The project of an account; empty for one that does not say."""
+    """Return the project in a service account's email address, or "" if the address does not name one."""
     name = email.rpartition("@")[2]
     if not name.endswith(_DOMAIN):
         return ""
@@ -120,17 +123,17 @@ def project_of(email: str) -> str:
 
 
 def key_file(kind: str, credentials: Credentials, made: x509.Certificate) -> str:
-    """A key as who asks for it is given it: a file in base64."""
+    """Return the base64-encoded key file for the client, as JSON or PKCS #12."""
     if kind == PKCS12_FILE:
         key = _private(credentials.private_key)
         encryption = BestAvailableEncryption(_PKCS12_PASSWORD)
         return base64.b64encode(serialize_key_and_certificates(b"privatekey", key, made, None, encryption)).decode()
-    shown = {"type": "service_account", **msgspec.to_builtins(credentials), "universe_domain": "googleapis.com"}
-    return base64.b64encode(json.dumps(shown, indent=2).encode()).decode()
+    document = {"type": "service_account", **msgspec.to_builtins(credentials), "universe_domain": "googleapis.com"}
+    return base64.b64encode(json.dumps(document, indent=2).encode()).decode()
 
 
 def grant(credentials: Credentials, scopes: tuple[str, ...], now: datetime) -> dict[str, Any]:
-    """What an access token is asked for with (RFC 7523)."""
+    """Build the JWT bearer grant that requests an access token (RFC 7523)."""
     claims = {
         "iss": credentials.client_email,
         "scope": " ".join(scopes),
@@ -146,7 +149,7 @@ def grant(credentials: Credentials, scopes: tuple[str, ...], now: datetime) -> d
 
 
 def _private(pem: str) -> RSAPrivateKey:
-    """A key that was checked before."""
+    """Load a private key that has already been validated."""
     key = load_pem_private_key(pem.encode(), None, unsafe_skip_rsa_key_validation=True)
     assert isinstance(key, RSAPrivateKey), "see `is_key`"
     return key

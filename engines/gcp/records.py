@@ -1,10 +1,10 @@
-"""What is stored in a mount's view:
+"""The GCP engine's stored records. The layout of the mount's view:
 
-config/root                   whom the engine asks Google as (`Config`)
-roleset/<name>                a service account that is made, and what may be asked of it (`Account`)
-static-account/<name>         the same for one that was there before
-impersonated-account/<name>   one that tokens are asked for as the engine (`Impersonated`)
-doomed/<id>                   what is to be removed, unless it is stored above by then (`Doomed`)
+config/root                   the engine's credentials (`Config`)
+roleset/<name>                a service account that the engine created (`Account`)
+static-account/<name>         an existing service account (`Account`)
+impersonated-account/<name>   a service account that the engine impersonates (`Impersonated`)
+doomed/<id>                   resources scheduled for deletion (`Doomed`)
 due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 """
 
@@ -22,18 +22,25 @@ from holdfast.engines.gcp.keys import Credentials
 from holdfast.proto.errors import FailedPrecondition
 
 CONFIG, ROLESETS, STATIC, IMPERSONATED, DOOMED = (
-    "config/root", "roleset", "static-account", "impersonated-account", "doomed",
-)  # fmt: skip
+    "config/root",
+    "roleset",
+    "static-account",
+    "impersonated-account",
+    "doomed",
+)
 
 TOKEN, KEY = "access_token", "service_account_key"
 
 KNOWN_S = 60
-"""How long it may take until Google knows a key everywhere, in seconds."""
+"""The time allowed for a new key to propagate within Google Cloud, in seconds."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as Vault's. previous: the credentials before, which count until the others are known everywhere, at
-    `known`, a Unix time."""
+    """The configuration, with Vault's fields.
+
+    previous: the credentials before the last rotation.
+    known: the Unix time until which `previous` is used, while the new key propagates.
+    """
 
     format: int = 1
     credentials: Credentials
@@ -44,13 +51,13 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     known: float = 0
 
     def asker(self, now: datetime) -> Asker:
-        """Who asks."""
-        counts = self.previous if self.previous is not None and now.timestamp() < self.known else self.credentials
-        return Asker(credentials=counts, endpoint=self.endpoint, now=now)
+        """Return the credentials and endpoint to use at this time."""
+        credentials = self.previous if self.previous is not None and now.timestamp() < self.known else self.credentials
+        return Asker(credentials=credentials, endpoint=self.endpoint, now=now)
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
-    """A service account. project: of one that is made. private_key, private_key_id: what tokens are asked for with."""
+    """A roleset or static account. `project` is set for rolesets. The private key is used to request access tokens."""
 
     format: int = 1
     email: str
@@ -66,7 +73,7 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Impersonated(msgspec.Struct, frozen=True, kw_only=True):
-    """ttl: in seconds."""
+    """A service account that the engine impersonates. `ttl` is in seconds."""
 
     format: int = 1
     service_account_email: str
@@ -75,7 +82,7 @@ class Impersonated(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Doomed(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to be removed: what an account may do (`bindings`), its key with a fingerprint (`key`), or all of it."""
+    """A scheduled deletion of an account's `bindings`, its key with the fingerprint `key`, or the `whole` account."""
 
     format: int = 1
     email: str
@@ -85,7 +92,7 @@ class Doomed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def doom(view: StorageView, name: str, doomed: Doomed, at: float) -> str:
-    """Have something removed at a time, unless it is spared. Returns the path that says when."""
+    """Schedule a deletion for the Unix time `at`. Return its path in the due index, which is needed to cancel it."""
     due = due_at(at, DOOMED, name)
     save(view, f"{DOOMED}/{name}", doomed)
     view.put(due, b"")
@@ -93,13 +100,13 @@ def doom(view: StorageView, name: str, doomed: Doomed, at: float) -> str:
 
 
 def spare(view: StorageView, name: str, due: str) -> None:
-    """It is wanted after all."""
+    """Cancel a scheduled deletion."""
     view.delete(f"{DOOMED}/{name}")
     view.delete(due)
 
 
 async def load_config(view: StorageView) -> Config:
-    """Raises FailedPrecondition."""
+    """Return the configuration. Raises FailedPrecondition if the engine is not configured."""
     config = await find(view, CONFIG, Config)
     if config is None:
         raise FailedPrecondition("no credentials are configured: write a service account key to config")

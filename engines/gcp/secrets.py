@@ -1,4 +1,4 @@
-"""What is given of a service account: access tokens, which end by themselves, and keys, which end with their lease."""
+"""Credential generation: access tokens, which expire automatically, and keys, which are deleted with their lease."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ KEY_MEMBERS: Mapping[str, Field] = {
 
 
 class Secrets:
-    """See the module. new_key: makes a private key."""
+    """Generates and revokes service account credentials. `new_key` generates a private key."""
 
     def __init__(self, google: Google, threads: Threads, new_key: Callable[[], str]) -> None:
         self._google = google
@@ -38,7 +38,7 @@ class Secrets:
         self._new_key = new_key
 
     async def token(self, ctx: HandlerContext, view: StorageView, account: Account) -> Response:
-        """A token of an account, by its own key."""
+        """Generate an access token using the account's own key."""
         if account.secret_type != TOKEN:
             raise FailedPrecondition("this account generates keys, not access tokens: check its secret_type")
         config = await load_config(view)
@@ -50,45 +50,45 @@ class Secrets:
         )
 
         async def do(context: ActContext) -> Mapping[str, Any]:
-            found = await self._threads(
+            response = await self._threads(
                 self._google.token_of, credentials, account.token_scopes, ctx.now, context.until
             )
-            return _token(ctx, found["access_token"], int(found.get("expires_in", 3600)))
+            return _token(ctx, response["access_token"], int(response.get("expires_in", 3600)))
 
         return Response(data={}, act=Act(do=do))
 
     async def impersonated(self, ctx: HandlerContext, view: StorageView, account: Impersonated) -> Response:
-        """A token of an account that the engine's own may make them of."""
-        asker = (await load_config(view)).asker(ctx.now)
+        """Generate an access token by impersonating the account."""
+        auth = (await load_config(view)).asker(ctx.now)
 
         async def do(context: ActContext) -> Mapping[str, Any]:
-            found = await self._threads(
+            response = await self._threads(
                 self._google.impersonated,
-                asker,
+                auth,
                 account.service_account_email,
                 account.token_scopes,
                 account.ttl,
                 context.until,
             )
-            return _token(ctx, found["accessToken"], account.ttl)
+            return _token(ctx, response["accessToken"], account.ttl)
 
         return Response(data={}, act=Act(do=do))
 
     async def key(self, ctx: HandlerContext, view: StorageView, account: Account) -> Response:
-        """A key of an account."""
+        """Generate a leased service account key."""
         if account.secret_type != KEY:
             raise FailedPrecondition("this account generates access tokens, not keys: check its secret_type")
         config, kind = await load_config(view), ctx.data["key_type"] or JSON_FILE
-        asker, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
-        longest_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
-        ends = ctx.now + timedelta(seconds=longest_s, hours=1)
+        auth, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
+        max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
+        expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
 
         def made(until: Deadline) -> str:
-            public = certificate(private_key, ctx.now, ends)
+            public = certificate(private_key, ctx.now, expires)
             credentials = Credentials(
                 client_email=account.email,
                 private_key=private_key,
-                private_key_id=self._google.add_key(asker, account.email, public, until),
+                private_key_id=self._google.add_key(auth, account.email, public, until),
                 token_uri=config.credentials.token_uri,
                 project_id=project_of(account.email) or config.credentials.project_id,
             )
@@ -108,9 +108,9 @@ class Secrets:
         )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Remove a key, if it is there."""
-        private, asker = context.private, (await load_config(view)).asker(context.now)
-        await self._threads.undo(self._google.remove_key, asker, private["email"], private["public"])
+        """Delete the lease's key, if it exists."""
+        private, auth = context.private, (await load_config(view)).asker(context.now)
+        await self._threads.undo(self._google.remove_key, auth, private["email"], private["public"])
 
 
 def _token(ctx: HandlerContext, token: str, ttl_s: int) -> Mapping[str, Any]:

@@ -1,4 +1,4 @@
-"""Tokens of Kubernetes' service accounts, which are made for them or there already."""
+"""The Kubernetes secrets engine: tokens for generated or existing service accounts."""
 
 from holdfast.engines.kubernetes.engine import KubernetesEngine
 

@@ -1,7 +1,6 @@
-"""What the engine asks of a Kubernetes API server.
+"""The client for the Kubernetes API server.
 
-Every function blocks, asks its deadline right before anything is sent, and raises NothingDone where surely nothing was
-done.
+Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _MADE_BY = {"app.kubernetes.io/managed-by": "Holdfast"}
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as Vault's."""
+    """The connection to the API server, with Vault's fields."""
 
     format: int = 1
     kubernetes_host: str
@@ -37,10 +36,13 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
-    """A service account, and what is made for it.
+    """A service account and the RBAC objects to create for it.
 
-    role: the name of the role that it is bound to; empty for an account that is there already. kind: of that role, ROLE
-    or CLUSTER_ROLE. rules: where that role is made, too. everywhere: whether it is bound in all namespaces."""
+    role: the name of the role to bind; empty for an existing service account.
+    kind: the kind of that role, ROLE or CLUSTER_ROLE.
+    rules: the role's rules, if the role is generated too.
+    everywhere: whether to create a ClusterRoleBinding instead of a RoleBinding.
+    """
 
     namespace: str
     name: str
@@ -53,27 +55,29 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Cluster:
-    """A cluster, as a configuration says."""
+    """The Kubernetes operations that the engine uses."""
 
     def check(self, config: Config, until: Deadline) -> None:
-        """Raise what hinders it from making tokens."""
-        asked = {"verb": "create", "resource": "serviceaccounts", "subresource": "token"}
-        review = {"spec": {"resourceAttributes": asked}}
-        found = _server(config).ask("POST", f"/apis/{_REVIEW}", review, until=until).data
-        if not (found.get("status") or {}).get("allowed"):
+        """Raise an error unless the configured token can create service account tokens."""
+        attributes = {"verb": "create", "resource": "serviceaccounts", "subresource": "token"}
+        review = {"spec": {"resourceAttributes": attributes}}
+        response = _server(config).ask("POST", f"/apis/{_REVIEW}", review, until=until).data
+        if not (response.get("status") or {}).get("allowed"):
             raise FailedPrecondition("the API server does not let service_account_jwt create serviceaccounts/token")
 
     def token(
         self, config: Config, account: Account, audiences: tuple[str, ...], ttl_s: int, selector: str, until: Deadline
     ) -> str:
-        """A token of an account, which is made first where it has a role. selector: what the labels of its namespace
-        have to be like; empty for any."""
-        server, made = _server(config), list[str]()
+        """Request a token for a service account, first creating the account and its RBAC objects if it has a role.
+
+        `selector` is a label selector that the namespace must match; empty allows any namespace.
+        """
+        server, tokens = _server(config), list[str]()
         if selector:
-            found = server.ask("GET", f"/api/v1/namespaces{quoted(account.namespace)}", until=until).data
-            if not selects(selector, found.get("metadata", {}).get("labels") or {}):
-                refusal = "the role does not allow this namespace: see allowed_kubernetes_namespace_selector"
-                raise NothingDone(InvalidArgument(refusal, field="kubernetes_namespace"))
+            namespace = server.ask("GET", f"/api/v1/namespaces{quoted(account.namespace)}", until=until).data
+            if not selects(selector, namespace.get("metadata", {}).get("labels") or {}):
+                message = "the role does not allow this namespace: see allowed_kubernetes_namespace_selector"
+                raise NothingDone(InvalidArgument(message, field="kubernetes_namespace"))
         spec: dict[str, Any] = {"expirationSeconds": ttl_s} | ({"audiences": list(audiences)} if audiences else {})
 
         def ask_for_it() -> None:
@@ -81,15 +85,15 @@ class Cluster:
             status = server.ask("POST", path, {"spec": spec}, until=until).data.get("status") or {}
             if not status.get("token"):
                 raise Unavailable("the Kubernetes API server returned no token")
-            made.append(str(status["token"]))
+            tokens.append(str(status["token"]))
 
         in_order(
             *(partial(server.ask, "POST", path, body, until=until) for path, body in _objects(account)), ask_for_it
         )
-        return made[0]
+        return tokens[0]
 
     def remove(self, config: Config, account: Account, until: Deadline) -> None:
-        """Remove what was made for an account, whatever of it there is. Its tokens end with it."""
+        """Delete the objects created for an account, ignoring missing ones. This also invalidates its tokens."""
         server = _server(config)
         for path, body in _objects(account):
             name = quoted(body["metadata"]["name"])
@@ -97,7 +101,7 @@ class Cluster:
 
 
 def traces(account: Account) -> Account:
-    """What has to be known to remove it."""
+    """Reduce an account to the fields needed to delete its objects."""
     rules: tuple[dict[str, Any], ...] = ({},) if account.rules else ()
     return msgspec.structs.replace(account, rules=rules, labels={}, annotations={})
 
@@ -107,14 +111,16 @@ def _accounts(account: Account) -> str:
 
 
 def _objects(account: Account) -> list[tuple[str, dict[str, Any]]]:
-    """What is made for an account, in its order: the paths of the collections, and the objects."""
+    """Return the collection path and manifest of each object to create for an account, in creation order."""
     if not account.role:
         return []
     namespace = f"/apis/{_RBAC}/v1/namespaces{quoted(account.namespace)}"
-    everywhere = f"/apis/{_RBAC}/v1"
+    cluster_scope = f"/apis/{_RBAC}/v1"
     metadata: Mapping[str, Any] = {
-        "name": account.name, "labels": {**account.labels, **_MADE_BY}, "annotations": account.annotations,
-    }  # fmt: skip
+        "name": account.name,
+        "labels": {**account.labels, **_MADE_BY},
+        "annotations": account.annotations,
+    }
     binding = {
         "metadata": metadata,
         "roleRef": {"apiGroup": _RBAC, "kind": account.kind, "name": account.role},
@@ -122,12 +128,12 @@ def _objects(account: Account) -> list[tuple[str, dict[str, Any]]]:
     }
     objects: list[tuple[str, dict[str, Any]]] = [(_accounts(account), {"metadata": metadata})]
     if account.rules:
-        path = f"{everywhere}/clusterroles" if account.kind == CLUSTER_ROLE else f"{namespace}/roles"
+        path = f"{cluster_scope}/clusterroles" if account.kind == CLUSTER_ROLE else f"{namespace}/roles"
         objects.append((path, {"metadata": metadata, "rules": list(account.rules)}))
-    path = f"{everywhere}/clusterrolebindings" if account.everywhere else f"{namespace}/rolebindings"
+    path = f"{cluster_scope}/clusterrolebindings" if account.everywhere else f"{namespace}/rolebindings"
     return [*objects, (path, binding)]
 
 
 def _server(config: Config) -> Server:
-    shown = {"Authorization": f"Bearer {config.service_account_jwt}"}
-    return Server("the Kubernetes API server", config.kubernetes_host, config.kubernetes_ca_cert, shown)
+    headers = {"Authorization": f"Bearer {config.service_account_jwt}"}
+    return Server("the Kubernetes API server", config.kubernetes_host, config.kubernetes_ca_cert, headers)

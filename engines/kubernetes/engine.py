@@ -1,7 +1,7 @@
-"""The Kubernetes engine's paths, with the meanings of Vault's. What is asked of a cluster is in `cluster.py`.
+"""The Kubernetes engine's routes, compatible with Vault's. The API client is in `cluster.py`. Stored records:
 
-config         the API server, and whom it is asked as (`Config`)
-roles/<name>   which accounts there are tokens of (`Role`)
+config         the API server and the engine's token (`Config`)
+roles/<name>   the service accounts for which tokens are issued (`Role`)
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ TEMPLATE = (
     '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (unix_time) (random 24)'
     " | truncate 62 | lowercase }}"
 )
-"""Vault's."""
+"""Vault's default name template."""
 
 _TOKEN_S_MIN = 600
-"""A shorter life is refused by Kubernetes."""
+"""The minimum token TTL that Kubernetes accepts."""
 
 _SOURCES = ("service_account_name", "kubernetes_role_name", "generated_role_rules")
 
@@ -99,7 +99,7 @@ _CREDS: Mapping[str, Field] = {
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as Vault's; durations in seconds."""
+    """A role, with Vault's fields. Durations are in seconds."""
 
     format: int = 1
     allowed_kubernetes_namespaces: tuple[str, ...] = ()
@@ -125,7 +125,7 @@ _ROLES = _Roles("roles", Role)
 
 
 class KubernetesEngine:
-    """Stateless: everything is in the view. cluster: Kubernetes."""
+    """The Kubernetes secrets engine. All persistent state is in the storage view."""
 
     type = "kubernetes"
     help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
@@ -135,7 +135,6 @@ class KubernetesEngine:
         self._threads = Threads("kubernetes")
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             PathSpec(
                 CONFIG,
@@ -170,15 +169,17 @@ class KubernetesEngine:
         )
 
     async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Without the token."""
+        """Return the configuration, without the token."""
         config = await find(view, CONFIG, Config)
         if config is None:
             raise NotFound("the engine is not configured")
-        shown = {name: getattr(config, name) for name in ("kubernetes_host", "kubernetes_ca_cert")}
-        return Response(data={**shown, "disable_local_ca_jwt": True})
+        data = {name: getattr(config, name) for name in ("kubernetes_host", "kubernetes_ca_cert")}
+        return Response(data={**data, "disable_local_ca_jwt": True})
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write it, or change what is sent. A token is not shown to another host than it was given for."""
+        """Create or update the configuration. Changing the host requires a token, so the stored one is never sent
+        elsewhere.
+        """
         names = ("kubernetes_host", "kubernetes_ca_cert")
         before = await find(view, CONFIG, Config)
         ctx = completed(ctx, _CONFIG, {name: getattr(before, name) for name in names} if before else None)
@@ -202,12 +203,12 @@ class KubernetesEngine:
         return Response()
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Delete it, if it is there."""
+        """Delete the configuration, if it exists."""
         view.delete(CONFIG)
         return Response()
 
     async def check(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Ask the API server."""
+        """Verify that the API server allows the engine to create tokens."""
         config = await _config(view)
 
         async def do(context: ActContext) -> None:
@@ -216,30 +217,31 @@ class KubernetesEngine:
         return Response(act=Act(do=do))
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write a role, or change what is sent."""
+        """Create or update a role. Omitted parameters keep their values."""
         before = await _ROLES.find(ctx, view)
         ctx = completed(ctx, _ROLE, before)
-        sent = {key: value for key, value in ctx.data.items() if value}
-        if not sent.keys() & {"allowed_kubernetes_namespaces", "allowed_kubernetes_namespace_selector"}:
+        parameters = {key: value for key, value in ctx.data.items() if value}
+        if not parameters.keys() & {"allowed_kubernetes_namespaces", "allowed_kubernetes_namespace_selector"}:
             raise InvalidArgument(
                 "allowed_kubernetes_namespaces is missing: list namespaces, or use * for all",
                 field="allowed_kubernetes_namespaces",
             )
         if not all(
-            one == "*" or re.fullmatch(_NAMESPACE, one) for one in sent.get("allowed_kubernetes_namespaces", ())
+            namespace == "*" or re.fullmatch(_NAMESPACE, namespace)
+            for namespace in parameters.get("allowed_kubernetes_namespaces", ())
         ):
             raise InvalidArgument(
                 "allowed_kubernetes_namespaces must contain namespace names or *; to select namespaces by"
                 " label, use allowed_kubernetes_namespace_selector",
                 field="allowed_kubernetes_namespaces",
             )
-        if len(sent.keys() & set(_SOURCES)) != 1:
+        if len(parameters.keys() & set(_SOURCES)) != 1:
             raise InvalidArgument(f"send exactly one of {', '.join(_SOURCES)}", field=_SOURCES[0])
         kinds = {kind.lower(): kind for kind in (ROLE, CLUSTER_ROLE)}
-        kind = kinds.get(sent.pop("kubernetes_role_type", ROLE).lower())
+        kind = kinds.get(parameters.pop("kubernetes_role_type", ROLE).lower())
         if kind is None:
             raise InvalidArgument("kubernetes_role_type must be Role or ClusterRole", field="kubernetes_role_type")
-        role = Role(kubernetes_role_type=kind, **sent)
+        role = Role(kubernetes_role_type=kind, **parameters)
         if role.token_max_ttl and role.token_default_ttl > role.token_max_ttl:
             raise InvalidArgument("token_default_ttl must not be longer than token_max_ttl", field="token_default_ttl")
         if role.name_template:
@@ -248,7 +250,7 @@ class KubernetesEngine:
         return Response()
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A token of a role's."""
+        """Generate a service account token for a role."""
         role = await _ROLES.load(ctx, view)
         config = await _config(view)
         allowed = role.allowed_kubernetes_namespaces
@@ -268,10 +270,10 @@ class KubernetesEngine:
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector
 
         async def make(context: ActContext) -> Mapping[str, str]:
-            left_s = int(((context.lease_ends or ctx.now) - ctx.now).total_seconds())
-            lives_s = max(_TOKEN_S_MIN, left_s)
+            remaining_s = int(((context.lease_ends or ctx.now) - ctx.now).total_seconds())
+            token_ttl_s = max(_TOKEN_S_MIN, remaining_s)
             token = await self._threads(
-                self._cluster.token, config, account, audiences, lives_s, selector, context.until
+                self._cluster.token, config, account, audiences, token_ttl_s, selector, context.until
             )
             return {"service_account_token": token}
 
@@ -288,8 +290,8 @@ class KubernetesEngine:
         )
 
     def _account(self, ctx: HandlerContext, role: Role, namespace: str) -> Account:
-        everywhere = ctx.data["cluster_role_binding"]
-        if everywhere and (role.service_account_name or role.kubernetes_role_type != CLUSTER_ROLE):
+        cluster_wide = ctx.data["cluster_role_binding"]
+        if cluster_wide and (role.service_account_name or role.kubernetes_role_type != CLUSTER_ROLE):
             raise InvalidArgument(
                 "cluster_role_binding requires a role whose kubernetes_role_type is ClusterRole",
                 field="cluster_role_binding",
@@ -297,9 +299,9 @@ class KubernetesEngine:
         if role.service_account_name:
             return Account(namespace=namespace, name=role.service_account_name)
         role_name = ctx.fields["name"]
-        facts = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        made = usernames.generate(role.name_template or TEMPLATE, facts, length_max=63)
-        name = re.sub("[^a-z0-9.-]", "-", made.lower()).strip(".-")
+        template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
+        generated = usernames.generate(role.name_template or TEMPLATE, template_data, length_max=63)
+        name = re.sub("[^a-z0-9.-]", "-", generated.lower()).strip(".-")
         rules = tuple(rules_of(role.generated_role_rules)) if role.generated_role_rules else ()
         return Account(
             namespace=namespace,
@@ -307,13 +309,13 @@ class KubernetesEngine:
             role=role.kubernetes_role_name or name,
             kind=role.kubernetes_role_type,
             rules=rules,
-            everywhere=everywhere,
+            everywhere=cluster_wide,
             labels=role.extra_labels,
             annotations=role.extra_annotations,
         )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Remove what was made for a token. One of an account that was there before ends by its own time."""
+        """Delete the objects created for a token. A token of an existing account cannot be revoked and only expires."""
         if "account" not in context.private:
             return
         account = msgspec.convert(context.private["account"], Account)

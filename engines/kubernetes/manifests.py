@@ -1,4 +1,4 @@
-"""Parts of Kubernetes' objects that roles hold as text, JSON or YAML: rules and label selectors. Pure."""
+"""Parsing of the RBAC rules and label selectors that roles store as JSON or YAML. No I/O."""
 
 from __future__ import annotations
 
@@ -20,8 +20,7 @@ _OPERATORS = {
 
 
 def parsed(text: str) -> Any:
-    """What a text says; None for what is neither JSON nor YAML. Aliases are refused: a few lines of them say
-    gigabytes."""
+    """Parse JSON or YAML, returning None if it is invalid. YAML aliases are rejected: a few can expand to gigabytes."""
     try:
         if any(isinstance(event, yaml.AliasEvent) for event in yaml.parse(text, yaml.SafeLoader)):
             return None
@@ -32,13 +31,13 @@ def parsed(text: str) -> Any:
 
 @dataclass(frozen=True, kw_only=True)
 class Rules(Text):
-    """The rules of a role: {"rules": [...]}, as text."""
+    """A parameter with RBAC rules: a JSON or YAML string of the form {"rules": [...]}."""
 
     bytes_max: int = 16 * 1024
     kind: ClassVar[str] = "rules in JSON or YAML"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
+        """Validate the string and return it unchanged."""
         text = super().read(value, name)
         if text and not rules_of(text):
             raise InvalidArgument(
@@ -49,22 +48,22 @@ class Rules(Text):
 
 
 def rules_of(text: str) -> list[dict[str, Any]]:
-    """The rules; none for what has none."""
-    found = parsed(text)
-    rules = found.get("rules") if isinstance(found, dict) else None
-    good = isinstance(rules, list) and all(isinstance(rule, dict) and rule.get("verbs") for rule in rules)
-    return rules if good and rules else []
+    """Return the RBAC rules in the document, or an empty list if they are missing or invalid."""
+    document = parsed(text)
+    rules = document.get("rules") if isinstance(document, dict) else None
+    valid = isinstance(rules, list) and all(isinstance(rule, dict) and rule.get("verbs") for rule in rules)
+    return rules if valid and rules else []
 
 
 @dataclass(frozen=True, kw_only=True)
 class Selector(Text):
-    """A label selector: matchLabels and matchExpressions, as text."""
+    """A label selector parameter: a JSON or YAML string with matchLabels and matchExpressions."""
 
     bytes_max: int = 16 * 1024
     kind: ClassVar[str] = "label selector in JSON or YAML"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field: a str."""
+        """Validate the string and return it unchanged."""
         text = super().read(value, name)
         try:
             _ = text and selects(text, {})
@@ -76,13 +75,13 @@ class Selector(Text):
 
 
 def selects(text: str, labels: Mapping[str, str]) -> bool:
-    """Whether a selector takes something with these labels. Raises ValueError and the like for what is none."""
+    """Return whether the labels match the selector. Raises ValueError or a similar error for an invalid selector."""
     selector = parsed(text)
     if not isinstance(selector, dict) or not selector or selector.keys() - {"matchLabels", "matchExpressions"}:
         raise ValueError("no selector")
-    taken = [labels.get(name) == value for name, value in (selector.get("matchLabels") or {}).items()]
-    taken += [
-        _OPERATORS[one["operator"]](labels.get(one["key"]), tuple(one.get("values") or ()))
-        for one in selector.get("matchExpressions") or ()
+    matches = [labels.get(name) == value for name, value in (selector.get("matchLabels") or {}).items()]
+    matches += [
+        _OPERATORS[expression["operator"]](labels.get(expression["key"]), tuple(expression.get("values") or ()))
+        for expression in selector.get("matchExpressions") or ()
     ]
-    return all(taken)
+    return all(matches)

@@ -1,4 +1,4 @@
-"""Accounts of a directory: made for who asks, lent to who asks, and passwords that are changed by time."""
+"""The LDAP secrets engine: dynamic accounts, service account check-out and static roles with password rotation."""
 
 from holdfast.engines.ldap.engine import LdapEngine
 

@@ -1,7 +1,7 @@
-"""What the engine does in a directory, by ldap3 (the extra `ldap`).
+"""The LDAP client, built on ldap3 (the `ldap` extra).
 
-Every function blocks, asks its deadline right before anything is sent, and raises NothingDone where surely nothing was
-done. What the directory says goes nowhere, since it may quote a value: the name of its result says what it is.
+Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
+Errors include only the LDAP result name, because the server's message may quote a value.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 SCHEMAS = ("openldap", "ad", "racf")
 
 _TIMEOUT_S = 10
-"""How long a directory is waited for at most, so that another can be asked."""
+"""The maximum timeout for one server, which leaves time to try the next URL."""
 
 _GONE = ("noSuchObject", "noSuchAttribute")
-"""What is answered when there is nothing to take away."""
+"""The LDAP results that mean that the entry or attribute to delete does not exist."""
 
 
 class Directory:
-    """A directory, as a configuration says."""
+    """The LDAP operations that the engine uses."""
 
     def run(self, config: Config, steps: Sequence[Step], until: Deadline, *, undoing: bool = False) -> None:
-        """Do some steps. undoing: what is gone counts as done."""
+        """Apply LDIF operations in order. With `undoing`, a missing entry or attribute is not an error."""
         with _connected(config, until) as connection:
             in_order(*(_doing(connection, step, until, undoing=undoing) for step in steps))
 
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
-        """Have an account take a password. dn: looked for by its name when empty."""
+        """Set an account's password. If `dn` is empty, the account is looked up by username."""
         with _connected(config, until) as connection:
             until.remaining_s()
             _set(connection, config, dn or _found(connection, config, username), password)
@@ -55,36 +55,36 @@ def _doing(connection: Any, step: Step, until: Deadline, *, undoing: bool) -> Ca
                     for how, name, values in step.changes:
                         changes.setdefault(name, []).append((f"MODIFY_{how.upper()}", list(values)))
                     connection.modify(step.dn, changes)
-        except _Refused as refused:
-            if not undoing or refused.code not in _GONE:
+        except _Refused as error:
+            if not undoing or error.code not in _GONE:
                 raise
 
     return do
 
 
 def _set(connection: Any, config: Config, dn: str, password: str) -> None:
-    """As the kind of directory has it."""
+    """Replace the password attribute that the configured schema uses."""
     if config.schema == "ad":
-        given = {"unicodePwd": f'"{password}"'.encode("utf-16-le")}
+        attributes = {"unicodePwd": f'"{password}"'.encode("utf-16-le")}
     elif config.schema == "racf":
         attribute = "racfPassword" if len(password) <= 8 else "racfPassPhrase"
-        given = {attribute: password.encode(), "racfAttributes": b"noexpired"}
+        attributes = {attribute: password.encode(), "racfAttributes": b"noexpired"}
     else:
-        given = {"userPassword": password.encode()}
+        attributes = {"userPassword": password.encode()}
     with _explained():
-        connection.modify(dn, {name: [("MODIFY_REPLACE", [value])] for name, value in given.items()})
+        connection.modify(dn, {name: [("MODIFY_REPLACE", [value])] for name, value in attributes.items()})
 
 
 def _found(connection: Any, config: Config, username: str) -> str:
-    """The one entry of this name."""
+    """Return the DN of the account with this username. Raises NothingDone unless exactly one entry matches."""
     from ldap3 import NO_ATTRIBUTES, SUBTREE
     from ldap3.utils.conv import escape_filter_chars
 
     name = f"{username}@{config.upndomain}" if config.upndomain else username
-    asked = f"({config.attribute}={escape_filter_chars(name)})"
+    search_filter = f"({config.attribute}={escape_filter_chars(name)})"
     with _explained():
-        connection.search(config.userdn, asked, SUBTREE, attributes=[NO_ATTRIBUTES], size_limit=2)
-    entries = [one["dn"] for one in connection.response or () if one.get("type") == "searchResEntry"]
+        connection.search(config.userdn, search_filter, SUBTREE, attributes=[NO_ATTRIBUTES], size_limit=2)
+    entries = [entry["dn"] for entry in connection.response or () if entry.get("type") == "searchResEntry"]
     if len(entries) != 1:
         raise NothingDone(
             FailedPrecondition(
@@ -97,7 +97,7 @@ def _found(connection: Any, config: Config, username: str) -> str:
 
 @contextmanager
 def _connected(config: Config, until: Deadline) -> Iterator[Any]:
-    """A connection as binddn. Raises NothingDone."""
+    """Provide a connection that is bound as binddn, trying each URL and password. Raises NothingDone."""
     try:
         import ldap3
         from ldap3.core import exceptions
@@ -110,12 +110,18 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
     failure: HoldfastError = Unavailable("no directory URL is configured")
     for url in config.urls():
         for password in config.passwords:
-            left_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
-            server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=left_s)
+            timeout_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
+            server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=timeout_s)
             connection = ldap3.Connection(
-                server, config.binddn, password, receive_timeout=left_s, raise_exceptions=True, auto_referrals=False,
-                auto_range=False, check_names=False,
-            )  # fmt: skip
+                server,
+                config.binddn,
+                password,
+                receive_timeout=timeout_s,
+                raise_exceptions=True,
+                auto_referrals=False,
+                auto_range=False,
+                check_names=False,
+            )
             try:
                 open_connection(connection, config)
                 connection.bind()
@@ -139,15 +145,15 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
 
 
 def _close(connection: Any) -> None:
-    left = connection.socket
+    sock = connection.socket
     with suppress(Exception):
         connection.unbind()
-    if left is not None:  # which the library leaves open when a connection does not come about
-        left.close()
+    if sock is not None:  # ldap3 leaves the socket open if connecting fails
+        sock.close()
 
 
 class _Refused(NothingDone):
-    """By the directory. code: the name of its result."""
+    """The directory rejected the operation. `code` is the LDAP result name."""
 
     def __init__(self, code: str) -> None:
         super().__init__(

@@ -1,5 +1,7 @@
-"""The LDAP engine's paths, with the meanings of Vault's. What is done in a directory is in `directory.py`, static roles
-are in `static.py`, accounts that are lent in `library.py`."""
+"""The LDAP engine's routes, compatible with Vault's.
+
+The LDAP client is in `directory.py`, static roles in `static.py` and service account check-out in `library.py`.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +44,7 @@ from holdfast.engines.ldap.static import StaticRoles
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound
 
 TEMPLATE = "v_{{.DisplayName}}_{{.RoleName}}_{{random 10}}_{{unix_time}}"
-"""Vault's."""
+"""Vault's default username template."""
 
 _STAYS = (
     "deletion_ldif does not delete every dn that creation_ldif adds: those entries remain after their lease expires"
@@ -96,7 +98,7 @@ _ROLE: Mapping[str, Field] = {
 
 
 class LdapEngine:
-    """Stateless: everything is in the view. directory: the directories."""
+    """The LDAP secrets engine. All persistent state is in the storage view."""
 
     type = "ldap"
     help = "Dynamic LDAP accounts and password rotation, compatible with Vault's LDAP engine."
@@ -111,7 +113,6 @@ class LdapEngine:
         self._libraries = Libraries(self._directory, self._threads)
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             PathSpec(
                 "config",
@@ -154,31 +155,33 @@ class LdapEngine:
     # --- configuration
 
     async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Without its password, as Vault shows it."""
+        """Return the configuration in Vault's format, without the password."""
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         if config is None:
             raise NotFound("the engine is not configured")
-        shown = {name: getattr(config, name) for name in _CONFIG if hasattr(config, name)}
-        return Response(data={**shown, "userattr": config.attribute})
+        data = {name: getattr(config, name) for name in _CONFIG if hasattr(config, name)}
+        return Response(data={**data, "userattr": config.attribute})
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write it, or change what is sent. A password is not shown to another server than it was given for."""
+        """Create or update the configuration. Changing `url` or `binddn` requires `bindpass`, so that the stored
+        password is never sent to another server.
+        """
         before = await find(view, f"{CONFIG}/{ROOT}", Config)
         ctx = completed(ctx, _CONFIG, before)
-        sent = {name: value for name, value in ctx.data.items() if name in Config.__struct_fields__}
-        same = before is not None and (before.url, before.binddn) == (ctx.data["url"], ctx.data["binddn"])
-        password = ctx.data["bindpass"] or (before.password if before is not None and same else "")
+        parameters = {name: value for name, value in ctx.data.items() if name in Config.__struct_fields__}
+        same_login = before is not None and (before.url, before.binddn) == (ctx.data["url"], ctx.data["binddn"])
+        password = ctx.data["bindpass"] or (before.password if before is not None and same_login else "")
         if before is not None and not password:
             raise InvalidArgument("bindpass is missing: send it whenever url or binddn changes", field="bindpass")
-        for needed, value in (("url", ctx.data["url"]), ("binddn", ctx.data["binddn"]), ("bindpass", password)):
+        for required, value in (("url", ctx.data["url"]), ("binddn", ctx.data["binddn"]), ("bindpass", password)):
             if not value:
-                raise InvalidArgument(f"{needed} is missing", field=needed)
+                raise InvalidArgument(f"{required} is missing", field=required)
         if ctx.data["insecure_tls"]:
             raise InvalidArgument(
                 "insecure_tls must be false: set certificate to the directory's CA instead", field="insecure_tls"
             )
-        config = Config(**{**sent, "schema": sent["schema"] or SCHEMAS[0]}, password=password)
-        if before is not None and same:  # it may be what holds
+        config = Config(**{**parameters, "schema": parameters["schema"] or SCHEMAS[0]}, password=password)
+        if before is not None and same_login:  # the pending password may already be in effect
             config = msgspec.structs.replace(config, next_password=before.next_password)
         config.check()
         trust_of(config.certificate, "certificate")
@@ -186,12 +189,12 @@ class LdapEngine:
         return Response()
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Nothing can be taken back without it."""
+        """Delete the configuration. Leases cannot be revoked until the engine is configured again."""
         view.delete(f"{CONFIG}/{ROOT}")
         return Response()
 
     async def rotate_root(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Change the password of binddn."""
+        """Rotate the password of binddn."""
         config = await load_config(view)
         return self._root.begin(ctx, view, ROOT, config, await new_password(ctx, config))
 
@@ -201,31 +204,31 @@ class LdapEngine:
     # --- roles
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write a role, or change what is sent."""
+        """Create or update a role. Omitted parameters keep their values."""
         before = await self._roles.find(ctx, view)
         ctx = completed(ctx, _ROLE, before)
-        sent, dns = dict(ctx.data), dict[str, set[str]]()
-        for member in ("creation_ldif", "deletion_ldif", "rollback_ldif"):
-            sent[member] = ldif.decoded(sent[member])
-            if sent[member]:
-                entries = ldif.parse(sent[member], member)
-                steps = ldif.filled(entries, _facts(ctx, "role", "user", "password", ctx.now), member)
-                dns[member] = {ldif.same_dn(step.dn) for step in steps if step.how in ("add", "delete")}
-        if sent["username_template"]:
-            usernames.check(sent["username_template"])
-        self._roles.save(ctx, view, Role(**sent))
-        stays = dns.get("creation_ldif", set()) - dns.get("deletion_ldif", set())
-        return Response(warnings=(_STAYS,) if stays else ())
+        parameters, dns = dict(ctx.data), dict[str, set[str]]()
+        for parameter in ("creation_ldif", "deletion_ldif", "rollback_ldif"):
+            parameters[parameter] = ldif.decoded(parameters[parameter])
+            if parameters[parameter]:
+                entries = ldif.parse(parameters[parameter], parameter)
+                steps = ldif.filled(entries, _facts(ctx, "role", "user", "password", ctx.now), parameter)
+                dns[parameter] = {ldif.same_dn(step.dn) for step in steps if step.how in ("add", "delete")}
+        if parameters["username_template"]:
+            usernames.check(parameters["username_template"])
+        self._roles.save(ctx, view, Role(**parameters))
+        undeleted = dns.get("creation_ldif", set()) - dns.get("deletion_ldif", set())
+        return Response(warnings=(_STAYS,) if undeleted else ())
 
     # --- accounts
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """An account of a role's."""
+        """Create a dynamic account for a role."""
         role_name = ctx.fields["name"]
         role = await self._roles.existing(ctx, view)
         config = await load_config(view)
-        facts = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        name = usernames.generate(role.username_template or TEMPLATE, facts)
+        template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
+        name = usernames.generate(role.username_template or TEMPLATE, template_data)
         password = await new_password(ctx, config)
 
         def steps(text: str, member: str, ends: datetime) -> tuple[ldif.Step, ...]:
@@ -233,9 +236,9 @@ class LdapEngine:
 
         async def make(context: ActContext) -> None:
             ends = context.lease_ends or ctx.now
-            making = steps(role.creation_ldif, "creation_ldif", ends)
-            back = steps(role.rollback_ldif, "rollback_ldif", ends) if role.rollback_ldif else ()
-            await self._threads(_make, self._directory, config, making, back, context.until)
+            creation = steps(role.creation_ldif, "creation_ldif", ends)
+            rollback = steps(role.rollback_ldif, "rollback_ldif", ends) if role.rollback_ldif else ()
+            await self._threads(_make, self._directory, config, creation, rollback, context.until)
 
         removal = [msgspec.to_builtins(step) for step in steps(role.deletion_ldif, "deletion_ldif", ctx.now)]
         dns = [step.dn for step in steps(role.creation_ldif, "creation_ldif", ctx.now) if step.how == "add"]
@@ -250,7 +253,7 @@ class LdapEngine:
         )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Remove an account, or have one that was lent back."""
+        """Delete a dynamic account, or check in a library account."""
         if "lent" in context.private:
             await self._libraries.revoke(context, view)
             return
@@ -258,7 +261,7 @@ class LdapEngine:
         await self._threads.undo(_remove, self._directory, await load_config(view), steps)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Change a password that is due."""
+        """Perform the next due rotation of a static role's password or the root password."""
         return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
 
 
@@ -281,8 +284,8 @@ def _remove(directory: Directory, config: Config, steps: Sequence[ldif.Step], un
 
 
 def _facts(ctx: HandlerContext, role: str, name: str, password: str, ends: datetime) -> usernames.TemplateData:
-    """What an LDIF may use. All but the password can stand in a DN as it is."""
-    more = {
+    """Return the template data for an LDIF. Every value except the password is safe to use in a DN without escaping."""
+    variables = {
         "Username": name,
         ldif.PASSWORD: password,
         "IssueTime": ctx.now.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
@@ -290,5 +293,5 @@ def _facts(ctx: HandlerContext, role: str, name: str, password: str, ends: datet
         "ExpirationTime": ends.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
         "ExpirationTimeSeconds": str(int(ends.timestamp())),
     }
-    who = usernames.plain(ctx.caller.display_name or "token")
-    return usernames.TemplateData(who, usernames.plain(role), ctx.now, ctx.random_bytes, more)
+    display_name = usernames.plain(ctx.caller.display_name or "token")
+    return usernames.TemplateData(display_name, usernames.plain(role), ctx.now, ctx.random_bytes, variables)

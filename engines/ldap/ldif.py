@@ -1,6 +1,6 @@
-"""LDIF (RFC 2849) with templates in it, as the roles of Vault's engine have it. Pure.
+"""Parsing and rendering of the LDIF (RFC 2849) templates in roles. No I/O.
 
-It is read before anything is put into it. So a password can hold whatever it wants, and stays one value.
+The LDIF is parsed before values are substituted, so a password can contain any character without injecting LDIF.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ _LINE = re.compile(r"(?P<name>[A-Za-z][A-Za-z0-9.;-]*):(?P<kind>[:<]?) *(?P<valu
 
 PASSWORD = "Password"  # noqa: S105  (the name of a fact)
 EXPIRATION = "Expiration"
-"""What the names of facts begin with that change when a lease is given its terms."""
+"""The prefix of the template variables whose values change once the lease's TTL is determined."""
 
 _HOW = ("add", "replace", "delete")
 
 
 class Value(msgspec.Struct, frozen=True):
-    """A template of a value. encoded: whether it gives base64 of it."""
+    """The template of an attribute value. `encoded` is whether the rendered value is base64."""
 
     template: str
     encoded: bool
 
 
 class Change(msgspec.Struct, frozen=True):
-    """Of an attribute. how: one of _HOW."""
+    """A modification of one attribute. `how` is "add", "replace" or "delete"."""
 
     how: str
     attribute: str
@@ -43,7 +43,7 @@ class Change(msgspec.Struct, frozen=True):
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """What is done with an entry. how: "add", "modify" or "delete"."""
+    """An LDIF change record. `how` is its changetype: "add", "modify" or "delete"."""
 
     dn: Value
     how: str
@@ -51,7 +51,7 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 class Step(msgspec.Struct, frozen=True):
-    """An Entry with everything put in. changes: how, attribute and values."""
+    """A rendered Entry. Each item of `changes` is an operation, an attribute and its values."""
 
     dn: str
     how: str
@@ -62,7 +62,7 @@ class Step(msgspec.Struct, frozen=True):
 
 
 def parse(text: str, member: str) -> tuple[Entry, ...]:
-    """The entries of an LDIF. Raises InvalidArgument naming the member."""
+    """Parse an LDIF template. Raises InvalidArgument that names the parameter `member`."""
     entries = tuple(_entry(lines, member) for lines in _blocks(text, member))
     if not entries:
         _refuse(member, "contains no entry")
@@ -70,7 +70,7 @@ def parse(text: str, member: str) -> tuple[Entry, ...]:
 
 
 def decoded(text: str) -> str:
-    """An LDIF, which may come as base64, so that no shell changes it."""
+    """Decode an LDIF that was base64-encoded to protect it from the shell. Return other input unchanged."""
     if ":" in text:
         return text
     try:
@@ -80,14 +80,17 @@ def decoded(text: str) -> str:
 
 
 def filled(entries: Sequence[Entry], facts: usernames.TemplateData, member: str) -> tuple[Step, ...]:
-    """What is to be done. Raises InvalidArgument. No DN may have the password in it, which would need escaping there,
-    and be seen by everybody; nor what is another each time, since nobody would find the entry again."""
+    """Render LDIF entries into operations. Raises InvalidArgument.
+
+    A DN must not contain the password, which would need escaping and be publicly visible. It must not contain a random
+    or changing value either, because the entry could not be found again.
+    """
 
     def refuse_random(_: int) -> NoReturn:
         _refuse(member, "has a random value in a dn, so the entry could not be found again: use {{.Username}}")
 
-    lasting = {name: fact for name, fact in facts.more.items() if name != PASSWORD and not name.startswith(EXPIRATION)}
-    for_dn = replace(facts, more=lasting, random_bytes=refuse_random)
+    stable = {name: fact for name, fact in facts.more.items() if name != PASSWORD and not name.startswith(EXPIRATION)}
+    for_dn = replace(facts, more=stable, random_bytes=refuse_random)
 
     def value(of: Value, facts: usernames.TemplateData = facts) -> bytes:
         text = usernames.filled(of.template, facts)
@@ -100,31 +103,31 @@ def filled(entries: Sequence[Entry], facts: usernames.TemplateData, member: str)
         Step(
             value(entry.dn, for_dn).decode(errors="replace"),
             entry.how,
-            tuple((one.how, one.attribute, tuple(map(value, one.values))) for one in entry.changes),
+            tuple((change.how, change.attribute, tuple(map(value, change.values))) for change in entry.changes),
         )
         for entry in entries
     )
 
 
 def same_dn(dn: str) -> str:
-    """The same for a DN in other letter case or with other spaces."""
+    """Normalize a DN's letter case and spacing for comparison."""
     return re.sub(r"(?:(?<!\s)\s+)?([,=+])\s*", r"\1", dn).casefold()  # each run of spaces is scanned once
 
 
 def _blocks(text: str, member: str) -> Iterator[list[tuple[str, Value]]]:
-    """The lines of each entry, as names and values. A "-" is a name without a value."""
+    """Yield the lines of each entry as (name, value) pairs. The separator "-" is a name with an empty value."""
     text = text.removeprefix("\ufeff").replace("\r\n", "\n")
     unfolded = re.sub(r"\n (?=\S)", "", re.sub(r"(?m)^#.*(?:\n .*)*\n?", "", text + "\n"))
     for block in re.split(r"\n\s*\n", unfolded):
         lines = []
         for line in filter(str.strip, block.split("\n")):
-            found = _LINE.fullmatch(line.strip())
+            parsed = _LINE.fullmatch(line.strip())
             if line.strip() == "-":
                 lines.append(("-", Value("", encoded=False)))
-            elif found is None or found["kind"] == "<":
+            elif parsed is None or parsed["kind"] == "<":
                 _refuse(member, "has a line that is not of the form `attribute: value`")
-            elif found["name"].lower() != "version":
-                lines.append((found["name"], Value(found["value"], found["kind"] == ":")))
+            elif parsed["name"].lower() != "version":
+                lines.append((parsed["name"], Value(parsed["value"], parsed["kind"] == ":")))
         if lines:
             yield lines
 
@@ -133,36 +136,40 @@ def _entry(lines: list[tuple[str, Value]], member: str) -> Entry:
     (name, dn), *rest = lines
     if name.lower() != "dn":
         _refuse(member, "has an entry that does not begin with its dn")
-    how = "add"
+    changetype = "add"
     if rest and rest[0][0].lower() == "changetype":
-        how = rest.pop(0)[1].template.strip().lower()
-    if how == "delete" and not rest:
-        return Entry(dn, how)
-    if how == "add" and rest and all(name != "-" for name, _ in rest):
+        changetype = rest.pop(0)[1].template.strip().lower()
+    if changetype == "delete" and not rest:
+        return Entry(dn, changetype)
+    if changetype == "add" and rest and all(name != "-" for name, _ in rest):
         values: dict[str, list[Value]] = {}
         for name, value in rest:
             values.setdefault(name, []).append(value)
-        return Entry(dn, how, tuple(Change("add", name, tuple(of)) for name, of in values.items()))
-    if how == "modify" and rest:
-        return Entry(dn, how, tuple(_changes(deque(rest), member)))
+        return Entry(
+            dn,
+            changetype,
+            tuple(Change("add", name, tuple(attribute_values)) for name, attribute_values in values.items()),
+        )
+    if changetype == "modify" and rest:
+        return Entry(dn, changetype, tuple(_changes(deque(rest), member)))
     return _refuse(member, "has an entry that is empty, or whose changetype is not add, modify or delete")
 
 
 def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
     while lines:
-        how, attribute = lines.popleft()
-        announced = attribute.template.strip().lower()
+        operation, attribute = lines.popleft()
+        expected = attribute.template.strip().lower()
         values = []
         while lines and lines[0][0] != "-":
             name, value = lines.popleft()
-            if name.lower() != announced:
+            if name.lower() != expected:
                 _refuse(member, "changes an attribute other than the one that its operation line names")
             values.append(value)
         if lines:
             lines.popleft()
-        if how.lower() not in _HOW:
+        if operation.lower() not in _HOW:
             _refuse(member, f"has a modify operation other than {', '.join(_HOW)}")
-        yield Change(how.lower(), attribute.template.strip(), tuple(values))
+        yield Change(operation.lower(), attribute.template.strip(), tuple(values))
 
 
 def _refuse(member: str, what: str) -> NoReturn:

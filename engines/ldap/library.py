@@ -1,7 +1,8 @@
-"""Libraries: accounts that were there before, and are lent to one at a time.
+"""Service account check-out: libraries of existing accounts, each used by one client at a time.
 
-Who borrows one is given a password that is made for them. When they give it back, or their lease ends, the account is
-given another that nobody is shown. One whose lending failed rests until no act of it can come late.
+A check-out sets a new password and returns it. A check-in or the end of the lease sets another password that is never
+returned. After a failed check-out, the account stays unavailable until a delayed password change can no longer take
+effect.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ _IN: Mapping[str, Field] = {
 
 
 class Libraries(Folder[Library]):
-    """See the module."""
+    """Handles `library` and its check-out, check-in and status endpoints."""
 
     def __init__(self, directory: Directory, threads: Threads) -> None:
         super().__init__(LIBRARY, Library, "library", "The library's name.")
@@ -69,7 +70,7 @@ class Libraries(Folder[Library]):
         self._threads = threads
 
     def paths(self) -> Sequence[PathSpec]:
-        """Their part of the engine's."""
+        """Return the routes for libraries."""
         return (
             *self.record_paths(
                 OperationSpec(
@@ -106,25 +107,27 @@ class Libraries(Folder[Library]):
         )
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Make a library or change it."""
+        """Create or update a library."""
         name = ctx.fields["name"]
-        sent = {key: value for key, value in ctx.data.items() if value is not None}
+        parameters = {key: value for key, value in ctx.data.items() if value is not None}
         before = await self.find(ctx, view)
-        if not sent.get("service_account_names", before is not None and "service_account_names" not in sent):
+        if not parameters.get(
+            "service_account_names", before is not None and "service_account_names" not in parameters
+        ):
             raise InvalidArgument("service_account_names is missing", field="service_account_names")
-        after = Library(**sent) if before is None else msgspec.structs.replace(before, **sent)
+        after = Library(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
         if not 0 < after.ttl <= after.max_ttl:
             raise InvalidArgument("ttl must be greater than 0 and not longer than max_ttl", field="ttl")
         accounts = after.service_account_names
-        gone = [one for one in before.service_account_names if one not in accounts] if before else []
-        await self._release(view, gone)
+        removed = [existing for existing in before.service_account_names if existing not in accounts] if before else []
+        await self._release(view, removed)
         for account in accounts:
             await manage(view, account.casefold(), f"{LIBRARY}/{name}")
         self.save(ctx, view, after)
         return Response()
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Forget a library. Its accounts stay."""
+        """Delete a library. Its accounts remain in the directory."""
         library = await self.find(ctx, view)
         if library is not None:
             await self._release(view, library.service_account_names)
@@ -139,16 +142,21 @@ class Libraries(Folder[Library]):
             release(view, account.casefold())
 
     async def status(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Which accounts are there, and who has the others."""
-        found: dict[str, Any] = {}
+        """Return each account's availability and, if it is checked out, its borrower."""
+        statuses: dict[str, Any] = {}
         for account in (await self.load(ctx, view)).service_account_names:
-            lent = await find(view, of_account(LENT, account), Lent)
-            who = {"borrower_entity_id": lent.entity, "borrower_client_token": lent.token} if lent else {}
-            found[account] = {"available": lent is None, **{key: value for key, value in who.items() if value}}
-        return Response(data=found)
+            checkout = await find(view, of_account(LENT, account), Lent)
+            borrower = (
+                {"borrower_entity_id": checkout.entity, "borrower_client_token": checkout.token} if checkout else {}
+            )
+            statuses[account] = {
+                "available": checkout is None,
+                **{key: value for key, value in borrower.items() if value},
+            }
+        return Response(data=statuses)
 
     async def check_out(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Lend an account that is there."""
+        """Check out the first available account."""
         library, config = await self.load(ctx, view), await load_config(view)
         for account in library.service_account_names:
             path = of_account(LENT, account)
@@ -156,21 +164,21 @@ class Libraries(Folder[Library]):
                 break
         else:
             raise InvalidArgument("no account is available: retry after one is checked in")
-        lent = Lent(
+        checkout = Lent(
             id=ctx.random_bytes(12).hex(),
             library=ctx.fields["name"],
             entity=ctx.caller.entity_id,
             token=ctx.caller.accessor,
             since=ctx.now.timestamp(),
         )
-        save(view, path, lent)
+        save(view, path, checkout)
         password = await new_password(ctx, config)
 
         async def do(context: ActContext) -> None:
             await self._threads(self._directory.set_password, config, account, "", password, context.until)
 
         async def record(view: StorageView) -> None:
-            save(view, path, msgspec.structs.replace(lent, given=True))
+            save(view, path, msgspec.structs.replace(checkout, given=True))
 
         async def forget(view: StorageView) -> None:
             view.delete(path)
@@ -178,64 +186,64 @@ class Libraries(Folder[Library]):
         ttl_s = min(ctx.data["ttl"] or library.ttl, library.ttl)
         return Response(
             data={"service_account_name": account, "password": password},
-            lease=NewLease(ttl_s=ttl_s, max_ttl_s=library.max_ttl, private={"account": account, "lent": lent.id}),
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=library.max_ttl, private={"account": account, "lent": checkout.id}),
             act=Act(do=do, record=record, forget=forget),
         )
 
     async def check_in(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Take accounts back. Their leases end later, and find nothing to do."""
+        """Check in accounts. Their leases remain until they expire, and revoking them then has no effect."""
         library, config = await self.load(ctx, view), await load_config(view)
-        managed = ctx.path.startswith(f"{LIBRARY}/manage/{ctx.fields['name']}/")  # a library may be called manage, too
-        anybody = library.disable_check_in_enforcement or managed
+        managed = ctx.path.startswith(f"{LIBRARY}/manage/{ctx.fields['name']}/")  # a library can also be named "manage"
+        any_borrower = library.disable_check_in_enforcement or managed
         named = ctx.data["service_account_names"]
-        back: dict[str, Lent] = {}
+        checkouts: dict[str, Lent] = {}
         for account in named or library.service_account_names:
             if account not in library.service_account_names:
                 raise InvalidArgument("the library has no such account", field="service_account_names")
-            lent = await find(view, of_account(LENT, account), Lent)
-            if lent is None:
+            checkout = await find(view, of_account(LENT, account), Lent)
+            if checkout is None:
                 continue
-            if not lent.given and ctx.now.timestamp() < lent.since + LATE_S:
+            if not checkout.given and ctx.now.timestamp() < checkout.since + LATE_S:
                 if named:
                     raise FailedPrecondition("a check-out of an account is in progress: retry in a minute")
-            elif anybody or _borrowed(ctx, lent):
-                back[account] = lent
+            elif any_borrower or _borrowed(ctx, checkout):
+                checkouts[account] = checkout
             elif named:
                 raise PermissionDenied("another client checked out this account, and only that client can check it in")
-        if len(back) > 1 and not named:
+        if len(checkouts) > 1 and not named:
             raise InvalidArgument(
                 "several accounts are checked out: list those to check in", field="service_account_names"
             )
-        if not back:
+        if not checkouts:
             return Response(data={"check_ins": []})
-        passwords = {account: await new_password(ctx, config) for account in back}
+        passwords = {account: await new_password(ctx, config) for account in checkouts}
 
         async def do(context: ActContext) -> None:
             for account, password in passwords.items():
                 await self._threads(self._directory.set_password, config, account, "", password, context.until)
 
         async def record(view: StorageView) -> None:
-            for account, lent in back.items():
+            for account, checkout in checkouts.items():
                 stored = await find(view, of_account(LENT, account), Lent)
-                if stored is not None and stored.id == lent.id:
+                if stored is not None and stored.id == checkout.id:
                     view.delete(of_account(LENT, account))
 
-        return Response(data={"check_ins": list(back)}, act=Act(do=do, record=record))
+        return Response(data={"check_ins": list(checkouts)}, act=Act(do=do, record=record))
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Have an account back that was not given back."""
+        """Check in the lease's account, unless it has already been checked in."""
         path = of_account(LENT, context.private["account"])
-        lent = await find(view, path, Lent)
-        if lent is None or lent.id != context.private["lent"]:
+        checkout = await find(view, path, Lent)
+        if checkout is None or checkout.id != context.private["lent"]:
             return
         config = await load_config(view)
         password = random_text(config.length or PASSWORD_LENGTH, context.random_bytes)
         await self._threads.undo(self._directory.set_password, config, context.private["account"], "", password)
-        if lent.given or context.now.timestamp() >= lent.since + LATE_S:
+        if checkout.given or context.now.timestamp() >= checkout.since + LATE_S:
             view.delete(path)
 
 
 def _borrowed(ctx: HandlerContext, lent: Lent) -> bool:
-    """Whether it was who asks. A batch token has no accessor, and nobody can tell it from another."""
+    """Return whether the caller is the borrower. A batch token has no accessor, so only its entity can match."""
     entity, token = ctx.caller.entity_id, ctx.caller.accessor
     return (bool(entity) and entity == lent.entity) or (bool(token) and token == lent.token)

@@ -1,11 +1,11 @@
-"""What is stored in a mount's view:
+"""The LDAP engine's stored records. The layout of the mount's view:
 
-config/root          the directory, and whom the engine logs in there as (`Config`)
-role/<name>          how accounts are made (`Role`)
-static-role/<name>   an account whose password is changed by time (`StaticRole`)
-library/<name>       accounts that are lent (`Library`)
-lent/<account>       who has one of them (`Lent`); the account's name is hashed, since it may hold anything
-managed/<account>    what changes the password of an account: see `core/plugin/helpers/credentials/managed_accounts.py`
+config/root          the directory and the engine's bind credentials (`Config`)
+role/<name>          a dynamic role (`Role`)
+static-role/<name>   a static role (`StaticRole`)
+library/<name>       a set of accounts for check-out (`Library`)
+lent/<account>       a current check-out (`Lent`); the account name is hashed because it may contain any character
+managed/<account>    the owner of an account's password: see `core/plugin/helpers/credentials/managed_accounts.py`
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
@@ -25,14 +25,19 @@ from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition
 
 CONFIG, ROOT, ROLES, STATIC, LIBRARY, LENT = (
-    "config", "root", "role", "static-role", "library", "lent",
-)  # fmt: skip
+    "config",
+    "root",
+    "role",
+    "static-role",
+    "library",
+    "lent",
+)
 
 PASSWORD_LENGTH = 64
 
 
 class Config(LdapEndpoint, frozen=True, kw_only=True):
-    """Members as Vault's. password: that of binddn. next_password: what it is being changed to, or empty."""
+    """The configuration, with Vault's fields. `password` is bindpass; `next_password` is pending during a rotation."""
 
     format: int = 1
     binddn: str
@@ -51,17 +56,17 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
 
     @property
     def passwords(self) -> tuple[str, ...]:
-        """One of them is right."""
+        """The passwords to try when binding: the current one and, during a rotation, the pending one."""
         return (self.password, self.next_password) if self.next_password else (self.password,)
 
     @property
     def attribute(self) -> str:
-        """The one that is an account's name."""
+        """The attribute that holds an account's username."""
         return self.userattr or ("userPrincipalName" if self.schema == "ad" else "cn")
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """How accounts are made. Members as Vault's; durations in seconds."""
+    """A role for dynamic accounts, with Vault's fields. Durations are in seconds."""
 
     format: int = 1
     creation_ldif: str
@@ -73,7 +78,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
-    """An account whose password is changed by time. last_password: the one before."""
+    """An existing account whose password is rotated on a schedule. `last_password` is the previous password."""
 
     username: str
     dn: str = ""
@@ -83,12 +88,12 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
         return "<StaticRole>"
 
     def holding(self, password: str, now: float) -> Self:
-        """See Rotated."""
+        """Return a copy with a new password, recording the previous one."""
         return msgspec.structs.replace(super().holding(password, now), last_password=self.password)
 
 
 class Library(msgspec.Struct, frozen=True, kw_only=True):
-    """Accounts that are lent. Members as Vault's; durations in seconds."""
+    """A set of accounts that can be checked out, with Vault's fields. Durations are in seconds."""
 
     format: int = 1
     service_account_names: tuple[str, ...]
@@ -98,8 +103,13 @@ class Library(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Lent(msgspec.Struct, frozen=True, kw_only=True):
-    """id: of this loan. entity, token: who has it, by the id of their entity or the accessor of their token. since: a
-    Unix time. given: whether they were told the password."""
+    """The check-out of an account.
+
+    id: identifies this check-out.
+    entity, token: the borrower's entity id and token accessor.
+    since: the Unix time of the check-out.
+    given: whether the password was set and handed to the borrower.
+    """
 
     format: int = 1
     id: str
@@ -111,12 +121,12 @@ class Lent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def of_account(folder: str, username: str) -> str:
-    """The path of a record about an account. Directories know names in any case."""
+    """Return the storage path of an account's record. Account names are case-insensitive, as in LDAP."""
     return f"{folder}/{hashlib.sha256(username.casefold().encode()).hexdigest()}"
 
 
 async def load_config(view: StorageView) -> Config:
-    """The directory. Raises FailedPrecondition."""
+    """Return the configuration. Raises FailedPrecondition if the engine is not configured."""
     config = await find(view, f"{CONFIG}/{ROOT}", Config)
     if config is None:
         raise FailedPrecondition("no directory is configured: write url, binddn and bindpass to config")
@@ -124,7 +134,7 @@ async def load_config(view: StorageView) -> Config:
 
 
 async def new_password(context: HandlerContext | PeriodicContext, config: Config) -> str:
-    """One by the password policy, or as Vault makes them."""
+    """Generate a password using the configured password policy or Vault's default rules."""
     if config.password_policy:
         return await context.make_password(config.password_policy)
     return random_text(config.length or PASSWORD_LENGTH, context.random_bytes)

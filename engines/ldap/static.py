@@ -1,4 +1,4 @@
-"""Static roles: accounts that were there before, whose password the engine changes by time or when it is asked to."""
+"""Static roles: existing accounts whose passwords are rotated on a schedule or on request."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _MEMBERS: Mapping[str, Field] = {
 
 
 class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
-    """See the module."""
+    """Handles `static-role`, `static-cred` and `rotate-role`."""
 
     def __init__(self, directory: Directory, threads: Threads, name: str) -> None:
         super().__init__(STATIC, StaticRole, name, tree=True)
@@ -49,7 +49,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         self._threads = threads
 
     def paths(self) -> Sequence[PathSpec]:
-        """Their part of the engine's."""
+        """Return the routes for static roles."""
         return (
             *self.record_paths(
                 OperationSpec(
@@ -73,7 +73,6 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         )
 
     def shown(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
-        """See Folder."""
         return {
             "username": record.username,
             "dn": record.dn,
@@ -82,11 +81,11 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         }
 
     def _account(self, role: StaticRole) -> str:
-        return role.username.casefold()  # as directories do
+        return role.username.casefold()  # LDAP names are case-insensitive
 
     def _given(self, role: StaticRole, now: float) -> dict[str, Any]:
-        left_s = max(0, int(role.rotated + role.rotation_period - now))
-        return {**self.shown("", role), "password": role.password, "last_password": role.last_password, "ttl": left_s}
+        ttl_s = max(0, int(role.rotated + role.rotation_period - now))
+        return {**self.shown("", role), "password": role.password, "last_password": role.last_password, "ttl": ttl_s}
 
     async def _admit(
         self,

@@ -1,4 +1,4 @@
-"""Users of RabbitMQ that end with their lease."""
+"""The RabbitMQ secrets engine: dynamic users that are deleted when their lease ends."""
 
 from holdfast.engines.rabbitmq.engine import RabbitmqEngine
 

@@ -1,7 +1,6 @@
-"""What the engine asks of RabbitMQ, by the HTTP API of its management plug-in.
+"""The client for RabbitMQ's management HTTP API.
 
-Every function blocks, asks its deadline right before anything is sent, and raises NothingDone where surely nothing was
-done.
+Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ Permissions = dict[str, str]
 
 
 class Connection(msgspec.Struct, frozen=True, kw_only=True):
-    """Members as Vault's. certificate: whom to trust, in PEM; the system's authorities when empty."""
+    """The connection, with Vault's fields. `certificate` has the CAs to trust in PEM; empty uses the system's CAs."""
 
     format: int = 1
     connection_uri: str
@@ -37,7 +36,7 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """What users may do. vhosts: what by virtual host. vhost_topics: the same by exchange, for routing keys."""
+    """A role: user tags, permissions by virtual host, and topic permissions by virtual host and exchange."""
 
     format: int = 1
     tags: str = ""
@@ -46,34 +45,37 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Broker:
-    """A RabbitMQ, as a connection says."""
+    """The RabbitMQ operations that the engine uses."""
 
     def check(self, connection: Connection, until: Deadline) -> None:
-        """Raise FailedPrecondition for somebody who may make no users."""
-        found = _server(connection).ask("GET", "/api/whoami", until=until).data
-        tags = found.get("tags", "") if isinstance(found, dict) else ""
+        """Raise FailedPrecondition unless the configured user is an administrator, which creating users requires."""
+        identity = _server(connection).ask("GET", "/api/whoami", until=until).data
+        tags = identity.get("tags", "") if isinstance(identity, dict) else ""
         if _ADMINISTRATOR not in (tags.split(",") if isinstance(tags, str) else tags):
             raise FailedPrecondition(f"the user cannot create other users: give it the RabbitMQ tag {_ADMINISTRATOR}")
 
     def make_user(self, connection: Connection, role: Role, name: str, password: str, until: Deadline) -> None:
-        """A user with what the role gives."""
-        ask = partial(_server(connection).ask, "PUT", until=until)
+        """Create a user with the role's tags and permissions."""
+        put = partial(_server(connection).ask, "PUT", until=until)
         in_order(
-            partial(ask, f"/api/users{quoted(name)}", {"password": password, "tags": role.tags}),
-            *(partial(ask, f"/api/permissions{quoted(vhost, name)}", may) for vhost, may in role.vhosts.items()),
+            partial(put, f"/api/users{quoted(name)}", {"password": password, "tags": role.tags}),
             *(
-                partial(ask, f"/api/topic-permissions{quoted(vhost, name)}", {"exchange": exchange, **may})
+                partial(put, f"/api/permissions{quoted(vhost, name)}", permissions)
+                for vhost, permissions in role.vhosts.items()
+            ),
+            *(
+                partial(put, f"/api/topic-permissions{quoted(vhost, name)}", {"exchange": exchange, **permissions})
                 for vhost, exchanges in role.vhost_topics.items()
-                for exchange, may in exchanges.items()
+                for exchange, permissions in exchanges.items()
             ),
         )
 
     def remove_user(self, connection: Connection, name: str, until: Deadline) -> None:
-        """Remove a user, if there is one. RabbitMQ ends their connections, too."""
+        """Delete a user, if it exists. RabbitMQ also closes the user's connections."""
         _server(connection).ask("DELETE", f"/api/users{quoted(name)}", until=until, taken=(404,))
 
 
 def _server(connection: Connection) -> Server:
-    shown = b64encode(f"{connection.username}:{connection.password}".encode()).decode()
-    headers: dict[str, Any] = {"Authorization": f"Basic {shown}"}
+    credentials = b64encode(f"{connection.username}:{connection.password}".encode()).decode()
+    headers: dict[str, Any] = {"Authorization": f"Basic {credentials}"}
     return Server("RabbitMQ", connection.connection_uri.rstrip("/"), connection.certificate, headers)

@@ -1,8 +1,8 @@
-"""The RabbitMQ engine's paths, with the meanings of Vault's. What is asked of RabbitMQ is in `broker.py`.
+"""The RabbitMQ engine's routes, compatible with Vault's. The API client is in `broker.py`. Stored records:
 
-config/connection   where it is, and as whom (`Connection`)
-config/lease        how long users live (`Lease`)
-roles/<name>        what users may do (`Role`)
+config/connection   the management API's URL and credentials (`Connection`)
+config/lease        the lease TTLs of dynamic users (`Lease`)
+roles/<name>        the tags and permissions of dynamic users (`Role`)
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 CONNECTION, LEASE = "config/connection", "config/lease"
 
 TEMPLATE = '{{ printf "%s-%s" (.DisplayName) (uuid) }}'
-"""Vault's."""
+"""Vault's default username template."""
 
 _PASSWORD_LENGTH = 36
 
@@ -50,33 +50,33 @@ _MAY = ("configure", "write", "read")
 
 @dataclass(frozen=True, kw_only=True)
 class Permissions(JsonText):
-    """Regular expressions for what may be done, by virtual host; or by virtual host and exchange. A dict."""
+    """A JSON parameter with permissions by virtual host (depth 1), or by virtual host and exchange (depth 2)."""
 
     depth: int
     kind: ClassVar[str] = "permissions by virtual host"
 
     def read(self, value: Any, name: str) -> Any:
-        """See Field."""
+        """Validate the JSON and return it as a dict."""
         text = super().read(value, name)
-        found = json_codec.loads(text) if text else {}
-        if not _permissions(found, self.depth):
+        permissions = json_codec.loads(text) if text else {}
+        if not _permissions(permissions, self.depth):
             inner = (
                 '{"amq.topic": {"write": ".*", "read": ".*"}}' if self.depth > 1 else '{"write": ".*", "read": ".*"}'
             )
             raise InvalidArgument(f'{name} must look like {{"/": {inner}}}', field=name)
-        return found
+        return permissions
 
 
 def _permissions(found: Any, depth: int) -> bool:
     if not isinstance(found, dict):
         return False
     if depth:
-        return all(_permissions(one, depth - 1) for one in found.values())
-    return found.keys() <= set(_MAY) and all(isinstance(one, str) for one in found.values())
+        return all(_permissions(value, depth - 1) for value in found.values())
+    return found.keys() <= set(_MAY) and all(isinstance(value, str) for value in found.values())
 
 
 class Lease(msgspec.Struct, frozen=True, kw_only=True):
-    """In seconds; 0 for what the mount says."""
+    """The lease configuration, in seconds. 0 selects the mount's value."""
 
     format: int = 1
     ttl: int
@@ -109,7 +109,7 @@ _ROLES = Folder("roles", Role)
 
 
 class RabbitmqEngine:
-    """Stateless: everything is in the view. broker: RabbitMQ."""
+    """The RabbitMQ secrets engine. All persistent state is in the storage view."""
 
     type = "rabbitmq"
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
@@ -119,7 +119,6 @@ class RabbitmqEngine:
         self._threads = Threads("rabbitmq")
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return (
             PathSpec(
                 CONNECTION,
@@ -151,15 +150,15 @@ class RabbitmqEngine:
         )
 
     async def write_connection(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write it; it is tried first, unless that is not wanted."""
-        sent = dict(ctx.data)
-        verified = sent.pop("verify_connection")
-        connection = Connection(**sent)
+        """Write the connection, verifying it first unless `verify_connection` is false."""
+        parameters = dict(ctx.data)
+        verify = parameters.pop("verify_connection")
+        connection = Connection(**parameters)
         check_url(connection.connection_uri, "connection_uri")
         trust_of(connection.certificate, "certificate")
         if connection.username_template:
             usernames.check(connection.username_template)
-        if not verified:
+        if not verify:
             save(view, CONNECTION, connection)
             return Response()
 
@@ -172,38 +171,38 @@ class RabbitmqEngine:
         return Response(act=Act(do=do, record=record))
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """In seconds."""
+        """Return the lease configuration, in seconds."""
         lease = await find(view, LEASE, Lease)
         if lease is None:
             raise NotFound("no lease configuration exists")
         return Response(data={"ttl": lease.ttl, "max_ttl": lease.max_ttl})
 
     async def write_lease(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """For all roles."""
+        """Write the lease configuration, which applies to all roles."""
         save(view, LEASE, Lease(**ctx.data))
         return Response()
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Write a role anew. What is not said may not be done."""
+        """Create or replace a role. Permissions that are omitted are denied."""
         if not ctx.data["tags"] and not ctx.data["vhosts"]:
             raise InvalidArgument("send tags or vhosts: a user without either has no permissions", field="vhosts")
-        nothing = dict.fromkeys(_MAY, "")
-        vhosts = {vhost: {**nothing, **may} for vhost, may in (ctx.data["vhosts"] or {}).items()}
+        deny_all = dict.fromkeys(_MAY, "")
+        vhosts = {vhost: {**deny_all, **permissions} for vhost, permissions in (ctx.data["vhosts"] or {}).items()}
         topics = {
-            vhost: {exchange: {"write": "", "read": "", **may} for exchange, may in exchanges.items()}
+            vhost: {exchange: {"write": "", "read": "", **permissions} for exchange, permissions in exchanges.items()}
             for vhost, exchanges in (ctx.data["vhost_topics"] or {}).items()
         }
         _ROLES.save(ctx, view, Role(tags=ctx.data["tags"], vhosts=vhosts, vhost_topics=topics))
         return Response()
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """A user of a role's."""
+        """Create a dynamic user for a role."""
         name = ctx.fields["name"]
         role = await _ROLES.load(ctx, view)
         connection = await _connection(view)
         lease = await find(view, LEASE, Lease) or Lease(ttl=0, max_ttl=0)
-        facts = usernames.TemplateData(ctx.caller.display_name or "token", name, ctx.now, ctx.random_bytes)
-        user = usernames.generate(connection.username_template or TEMPLATE, facts)
+        template_data = usernames.TemplateData(ctx.caller.display_name or "token", name, ctx.now, ctx.random_bytes)
+        user = usernames.generate(connection.username_template or TEMPLATE, template_data)
         password = (
             await ctx.make_password(connection.password_policy)
             if connection.password_policy
@@ -220,7 +219,7 @@ class RabbitmqEngine:
         )
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Remove a user, if there is one."""
+        """Delete the lease's user, if it exists."""
         connection = await _connection(view)
         await self._threads.undo(self._broker.remove_user, connection, context.private["username"])
 

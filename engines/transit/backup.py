@@ -1,6 +1,8 @@
-"""Backups in the form of Vault's `transit/backup`, so that keys move both ways with all their versions and settings:
-JSON in base64, numbers of RSA and curves as JSON integers. Types that Vault's open edition lacks have their name
-instead of a number. Pure.
+"""Encoding and decoding of Vault's `transit/backup` format, which moves keys with all versions and settings between
+Holdfast and Vault. No I/O.
+
+A backup is base64-encoded JSON, with RSA and curve parameters as JSON integers. Key types that Vault's community
+edition lacks are identified by name instead of by number.
 """
 
 from __future__ import annotations
@@ -53,13 +55,13 @@ _NUMBERS = {
 _NAMES = {number: name for name, number in _NUMBERS.items()}
 _HKDF = 1
 _ATTRIBUTES, _TTL, _SEPARATE_CBC = "holdfast_attributes", "holdfast_version_ttl", "holdfast_separate_cbc"
-"""What Vault has not, and leaves alone."""
+"""Holdfast's additional fields, which Vault ignores."""
 
 _NEVER = {"key": None, "hmac_key": None, "time": "0001-01-01T00:00:00Z", "creation_time": 0}
 
 
 def written(name: str, key: Key, secrets: Mapping[int, Material]) -> str:
-    """A backup of a key with all its versions."""
+    """Encode a key and all its versions as a backup."""
     entries = {number: _entry(key.kind, version, secrets[number]) for number, version in key.versions.items()}
     policy = {
         "name": name,
@@ -95,12 +97,15 @@ def written(name: str, key: Key, secrets: Mapping[int, Material]) -> str:
 
 
 def read(text: str, key_id: str) -> tuple[str, Key, dict[int, Material]]:
-    """The name, the key and its material. key_id: for it. Work for `compute`, where there are RSA keys. Raises
-    InvalidArgument for what is no backup."""
+    """Decode a backup into the key's name, the key (with the id `key_id`) and its material.
+
+    Call this through `compute`, because loading RSA keys is CPU-intensive. Raises InvalidArgument for an invalid
+    backup.
+    """
     try:
-        found = json_codec.loads(base64.b64decode("".join(text.split()), validate=True))
-        name, key, secrets = _read(found["policy"], found["archived_keys"]["keys"], key_id)
-        return name, msgspec.msgpack.decode(msgspec.msgpack.encode(key), type=Key), secrets  # each member of its type
+        document = json_codec.loads(base64.b64decode("".join(text.split()), validate=True))
+        name, key, secrets = _read(document["policy"], document["archived_keys"]["keys"], key_id)
+        return name, msgspec.msgpack.decode(msgspec.msgpack.encode(key), type=Key), secrets  # validates field types
     except InvalidArgument as error:
         raise InvalidArgument(f"this backup cannot be restored: {error.message}", field="backup") from None
     except (
@@ -133,7 +138,7 @@ def _read(policy: Mapping[str, Any], archive: list[Any], key_id: str) -> tuple[s
     versions, secrets = {}, {}
     for number in range(max(oldest, 1), policy["latest_version"] + 1):
         versions[number], secrets[number] = _version(kind, policy, entries[number])
-    taken = policy["backup_info"]
+    backup_info = policy["backup_info"]
     key = Key(
         id=key_id,
         type=kind.name,
@@ -152,7 +157,9 @@ def _read(policy: Mapping[str, Any], archive: list[Any], key_id: str) -> tuple[s
         version_ttl_s=_within(policy.get(_TTL, 0), 0, 2**63),
         imported=bool(policy.get("Imported", False)),
         allow_rotation=bool(policy.get("AllowImportedKeyRotation", False)),
-        backed_up=Moment(datetime.fromisoformat(taken["time"]), int(taken["version"])) if taken else None,
+        backed_up=Moment(datetime.fromisoformat(backup_info["time"]), int(backup_info["version"]))
+        if backup_info
+        else None,
     )
     return str(policy["name"]), key, secrets
 
@@ -171,7 +178,7 @@ def _entry(kind: KeyType, version: Version, secret: Material) -> dict[str, Any]:
     if version.separate_cbc:
         entry[_SEPARATE_CBC] = True
     if version.chain:
-        entry["certificate_chain"] = [_text(one) for one in version.chain]
+        entry["certificate_chain"] = [_text(certificate) for certificate in version.chain]
     if not version.has_private:
         entry["public_key_imported"] = True
     match kind.family:
@@ -181,10 +188,10 @@ def _entry(kind: KeyType, version: Version, secret: Material) -> dict[str, Any]:
             if version.has_private:
                 entry["ec_d"] = private_key(kind, secret.key).private_numbers().private_value
         case Family.RSA:
-            shown = public_key(kind, version.public).public_numbers()
-            entry["rsa_public_key"] = {"N": shown.n, "E": shown.e}
+            public_numbers = public_key(kind, version.public).public_numbers()
+            entry["rsa_public_key"] = {"N": public_numbers.n, "E": public_numbers.e}
             if version.has_private:
-                entry["rsa_key"] = {"N": shown.n, "E": shown.e, **_rsa(private_key(kind, secret.key))}
+                entry["rsa_key"] = {"N": public_numbers.n, "E": public_numbers.e, **_rsa(private_key(kind, secret.key))}
         case Family.ED25519:
             entry |= {"key": _text(secret.key + version.public), "public_key": _text(version.public)}
         case _:
@@ -194,8 +201,8 @@ def _entry(kind: KeyType, version: Version, secret: Material) -> dict[str, Any]:
 
 def _rsa(key: rsa.RSAPrivateKey) -> dict[str, Any]:
     numbers = key.private_numbers()
-    worked_out = {"Dp": numbers.dmp1, "Dq": numbers.dmq1, "Qinv": numbers.iqmp, "CRTValues": []}
-    return {"D": numbers.d, "Primes": [numbers.p, numbers.q], "Precomputed": worked_out}
+    precomputed = {"Dp": numbers.dmp1, "Dq": numbers.dmq1, "Qinv": numbers.iqmp, "CRTValues": []}
+    return {"D": numbers.d, "Primes": [numbers.p, numbers.q], "Precomputed": precomputed}
 
 
 def _version(kind: KeyType, policy: Mapping[str, Any], entry: Mapping[str, Any]) -> tuple[Version, Material]:
@@ -210,8 +217,8 @@ def _version(kind: KeyType, policy: Mapping[str, Any], entry: Mapping[str, Any])
     hmac_key = base64.b64decode(entry["hmac_key"] or "", validate=True)
     if kind.family is not Family.HMAC and len(hmac_key) < HMAC_BYTES_MIN:
         raise InvalidArgument("a version has no HMAC key")
-    chain = tuple(base64.b64decode(one, validate=True) for one in entry.get("certificate_chain") or ())
-    chain_pem(chain)  # raises for what is no certificate
+    chain = tuple(base64.b64decode(certificate, validate=True) for certificate in entry.get("certificate_chain") or ())
+    chain_pem(chain)  # raises for an invalid certificate
     version = Version(
         created=datetime.fromisoformat(entry["time"]),
         public=public,
@@ -225,32 +232,34 @@ def _version(kind: KeyType, policy: Mapping[str, Any], entry: Mapping[str, Any])
 
 
 def _keys(kind: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, bytes]:
-    """The private key, b"" where there is none, and the public key."""
-    given: Any
+    """Return the private key (b"" if there is none) and the public key of a backup entry."""
+    loaded: Any
     match kind.family:
         case Family.ECDSA:
             point = ec.EllipticCurvePublicNumbers(entry["ec_x"], entry["ec_y"], CURVES[kind.name]())
             scalar = entry.get("ec_d")
-            given = ec.EllipticCurvePrivateNumbers(scalar, point).private_key() if scalar else point.public_key()
+            loaded = ec.EllipticCurvePrivateNumbers(scalar, point).private_key() if scalar else point.public_key()
         case Family.RSA if entry.get("rsa_key"):
             numbers = entry["rsa_key"]
             p, q = numbers["Primes"]
-            d, shown = numbers["D"], rsa.RSAPublicNumbers(numbers["E"], numbers["N"])
+            d, public_numbers = numbers["D"], rsa.RSAPublicNumbers(numbers["E"], numbers["N"])
             exponents = rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q)
-            given = rsa.RSAPrivateNumbers(p, q, d, *exponents, shown).private_key(unsafe_skip_rsa_key_validation=True)
+            loaded = rsa.RSAPrivateNumbers(p, q, d, *exponents, public_numbers).private_key(
+                unsafe_skip_rsa_key_validation=True
+            )
         case Family.RSA:
-            given = rsa.RSAPublicNumbers(entry["rsa_public_key"]["E"], entry["rsa_public_key"]["N"]).public_key()
+            loaded = rsa.RSAPublicNumbers(entry["rsa_public_key"]["E"], entry["rsa_public_key"]["N"]).public_key()
         case _:
             secret = base64.b64decode(entry["key"], validate=True)
             secret = secret[:32] if kind.family is Family.ED25519 else secret
             if kind.family in (Family.AEAD, Family.HMAC):
                 return read_private(kind, secret), b""
             return secret, public_of(kind, secret)
-    if isinstance(given, ec.EllipticCurvePublicKey | rsa.RSAPublicKey):
-        return b"", given.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
-    if isinstance(given, rsa.RSAPrivateKey):  # versions of other sizes than the newest
-        kind = TYPES.get(f"rsa-{given.key_size}", kind)
-    secret = kept_form(kind, private_keys.checked(given))
+    if isinstance(loaded, ec.EllipticCurvePublicKey | rsa.RSAPublicKey):
+        return b"", loaded.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    if isinstance(loaded, rsa.RSAPrivateKey):  # older versions may have another key size
+        kind = TYPES.get(f"rsa-{loaded.key_size}", kind)
+    secret = kept_form(kind, private_keys.checked(loaded))
     return secret, public_of(kind, secret)
 
 

@@ -1,4 +1,4 @@
-"""Requests that have a signing key certified: a request for a certificate, and keeping the chain that came of it."""
+"""Handlers for `keys/<name>/csr` and `keys/<name>/set-certificate`."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ CHAIN = {
 
 
 async def request(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """A request for a certificate (PKCS #10), signed by a version of the key."""
+    """Return a CSR (PKCS #10) signed by a key version."""
     key, number = await _version(ctx, view)
     key.check_use(number, SIGN, ctx.now)
     if key.versions[number].hsm:
@@ -61,7 +61,7 @@ async def request(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def keep_chain(ctx: HandlerContext, view: StorageView) -> Response:
-    """Keep the certificate of a version, and those above it."""
+    """Store the certificate chain of a key version."""
     key, number = await _version(ctx, view)
     try:
         chain = x509.load_pem_x509_certificates(ctx.data["certificate_chain"].encode(errors="replace"))
@@ -73,7 +73,7 @@ async def keep_chain(ctx: HandlerContext, view: StorageView) -> Response:
         )
     if chain[0].public_key() != public_key(key.kind, key.versions[number].public):
         raise InvalidArgument("the first certificate does not match this key version", field="certificate_chain")
-    ders = tuple(one.public_bytes(serialization.Encoding.DER) for one in chain)
+    ders = tuple(certificate.public_bytes(serialization.Encoding.DER) for certificate in chain)
     versions = {**key.versions, number: msgspec.structs.replace(key.versions[number], chain=ders)}
     store.save(view, ctx.fields["name"], key, msgspec.structs.replace(key, versions=versions), {})
     data = {"name": ctx.fields["name"], "type": key.kind.api_name, "certificate-chain": chain_pem(ders)}
@@ -81,8 +81,8 @@ async def keep_chain(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def chain_pem(chain: Sequence[bytes]) -> str:
-    """Certificates in PEM."""
-    pems = (x509.load_der_x509_certificate(one).public_bytes(serialization.Encoding.PEM) for one in chain)
+    """Convert DER certificates to a PEM bundle."""
+    pems = (x509.load_der_x509_certificate(der).public_bytes(serialization.Encoding.PEM) for der in chain)
     return b"".join(pems).decode().strip()
 
 
@@ -104,12 +104,12 @@ def _request(kind: KeyType, template: str, key: Any) -> bytes:
     names = x509.Name([])
     if template:
         try:
-            wanted = x509.load_pem_x509_csr(template.encode(errors="replace"))
-            names, extensions = wanted.subject, list(wanted.extensions)
+            csr = x509.load_pem_x509_csr(template.encode(errors="replace"))
+            names, extensions = csr.subject, list(csr.extensions)
         except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
             raise InvalidArgument("csr must be a certificate signing request in PEM", field="csr") from None
-        for one in extensions:
-            builder = builder.add_extension(one.value, critical=one.critical)
+        for extension in extensions:
+            builder = builder.add_extension(extension.value, critical=extension.critical)
     hashed = hashes.SHA256() if kind.family in (Family.RSA, Family.ECDSA) else None
     try:
         signed = builder.subject_name(names).sign(

@@ -1,11 +1,12 @@
-"""Encryption under one version of a key.
+"""Encryption and decryption with one key version.
 
-Forms, as Vault has them: an AEAD's is the nonce (12 bytes), the ciphertext and the tag; RSA's is OAEP with SHA-256. A
-derived key is HKDF-SHA-256 of the key with the context as `info`. A convergent nonce is the beginning of an HMAC of the
-plaintext: in scheme 3 under the 32 bytes that HKDF gives after the key, in scheme 2 under the context.
+The formats match Vault's. An AEAD ciphertext is the nonce (12 bytes), the encrypted data and the tag. RSA uses OAEP
+with SHA-256. A derived key is HKDF-SHA-256 of the key, with the context as `info`. A convergent nonce is a truncated
+HMAC of the plaintext, keyed with the next 32 bytes of HKDF output after the key (scheme 3) or with the context (scheme
+2).
 
-ML-KEM has no precedent in Vault: it is HPKE (RFC 9180, base mode) with HKDF-SHA-256 and AES-256-GCM, and the associated
-data as `info`.
+Vault has no ML-KEM format. Holdfast uses HPKE (RFC 9180, base mode) with HKDF-SHA-256 and AES-256-GCM, and the
+associated data as `info`.
 """
 
 from __future__ import annotations
@@ -36,19 +37,19 @@ _KEMS = {768: KEM.MLKEM768, 1024: KEM.MLKEM1024}
 
 
 class Cipher(Protocol):
-    """One version of a key, for one request."""
+    """The cipher of one key version, valid for one request."""
 
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """Raises InvalidArgument for what this type does not take."""
+        """Encrypt the plaintext. Raises InvalidArgument for a parameter that the key type does not support."""
         ...
 
     async def decrypt(self, ciphertext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """Raises InvalidArgument when it does not open."""
+        """Decrypt the ciphertext. Raises InvalidArgument if decryption fails."""
         ...
 
 
 def cipher(key: Key, version: int, secret: Material, random_bytes: Callable[[int], bytes], compute: Compute) -> Cipher:
-    """The cipher of a version. Raises InvalidArgument for keys that do not encrypt."""
+    """Return the cipher of a key version. Raises InvalidArgument if the key type does not support encryption."""
     match key.kind.family:
         case Family.AEAD:
             return _Aead(key, key.versions[version].convergent, secret.key, random_bytes)
@@ -59,7 +60,7 @@ def cipher(key: Key, version: int, secret: Material, random_bytes: Callable[[int
 
 
 def derive(secret: bytes, context: bytes, length: int) -> bytes:
-    """The key for a context. Raises InvalidArgument without one."""
+    """Derive the key for a context. Raises InvalidArgument if the context is empty."""
     if not context:
         raise InvalidArgument("context is missing: it is required for a derived key", field="context")
     return HKDF(hashes.SHA256(), length, salt=None, info=context).derive(secret)
@@ -75,7 +76,7 @@ def cbc_key(version: Version, secret: bytes) -> bytes:
 
 
 def signing_seed(key: Key, version: int, secret: Material, context: bytes) -> bytes:
-    """The private key that signs for a context. An Ed25519 key is derived from both its halves."""
+    """Return the private signing key for a context. Ed25519 derivation uses both the seed and the public key."""
     return derive(secret.key + key.versions[version].public, context, 32) if key.derived else secret.key
 
 
@@ -88,7 +89,6 @@ class _Aead:
         self._made: dict[bytes, tuple[AESGCM | ChaCha20Poly1305, bytes]] = {}
 
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """See Cipher."""
         refuse_padding(padded)
         aead, nonce_key = self._for(context)
         if self._convergent:
@@ -98,7 +98,6 @@ class _Aead:
         return nonce + aead.encrypt(nonce, plaintext, associated or None)
 
     async def decrypt(self, ciphertext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """See Cipher."""
         refuse_padding(padded)
         aead, _ = self._for(context)
         try:
@@ -107,18 +106,18 @@ class _Aead:
             raise _does_not_open() from None
 
     def _for(self, context: bytes) -> tuple[AESGCM | ChaCha20Poly1305, bytes]:
-        """What encrypts for a context, and the key of convergent nonces."""
+        """Return the AEAD for a context and the HMAC key for convergent nonces."""
         if not self._key.derived:
             context = b""
-        made = self._made.get(context)
-        if made is None:
+        cached = self._made.get(context)
+        if cached is None:
             secret, size = self._secret, self._key.kind.size
             if self._key.derived:
                 secret = derive(secret, context, size + _CONVERGENT_KEY_BYTES)
             algorithm = ChaCha20Poly1305 if self._key.type == "chacha20-poly1305" else AESGCM
-            made = algorithm(secret[:size]), context if self._convergent == 2 else secret[size:]
-            self._made[context] = made
-        return made
+            cached = algorithm(secret[:size]), context if self._convergent == 2 else secret[size:]
+            self._made[context] = cached
+        return cached
 
 
 class _PublicKey:
@@ -129,12 +128,10 @@ class _PublicKey:
         self._compute = compute
 
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """See Cipher."""
         _refuse_context(context)
         return _sealed(self._kind, self._public, plaintext, associated, padded)
 
     async def decrypt(self, ciphertext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """See Cipher."""
         _refuse_context(context)
         if not self._secret:
             raise InvalidArgument("this version cannot decrypt: only its public key was imported", field="name")
@@ -147,7 +144,7 @@ def _sealed(kind: KeyType, public: bytes, plaintext: bytes, associated: bytes, p
         refuse_padding(padded)
         return _suite(kind).encrypt(plaintext, key, associated)
     try:
-        sealed: bytes = key.encrypt(plaintext, _rsa_padding(associated, padded))
+        ciphertext: bytes = key.encrypt(plaintext, _rsa_padding(associated, padded))
     except ValueError:
         overhead = 11 if padded == PKCS1 else 66
         raise InvalidArgument(
@@ -155,7 +152,7 @@ def _sealed(kind: KeyType, public: bytes, plaintext: bytes, associated: bytes, p
             " key instead (envelope encryption)",
             field="plaintext",
         ) from None
-    return sealed
+    return ciphertext
 
 
 def _opened(kind: KeyType, secret: bytes, ciphertext: bytes, associated: bytes, padded: str) -> bytes:
@@ -164,10 +161,10 @@ def _opened(kind: KeyType, secret: bytes, ciphertext: bytes, associated: bytes, 
         if kind.family is Family.ML_KEM:
             refuse_padding(padded)
             return _suite(kind).decrypt(ciphertext, key, associated)
-        opened: bytes = key.decrypt(ciphertext, _rsa_padding(associated, padded))
+        plaintext: bytes = key.decrypt(ciphertext, _rsa_padding(associated, padded))
     except (ValueError, InvalidTag):
         raise _does_not_open() from None
-    return opened
+    return plaintext
 
 
 def _suite(kind: KeyType) -> Suite:
@@ -183,7 +180,7 @@ def _rsa_padding(associated: bytes, padded: str) -> padding.AsymmetricPadding:
 
 
 def refuse_padding(padded: str) -> None:
-    """Raise InvalidArgument for what says how RSA pads."""
+    """Raise InvalidArgument if a padding scheme was specified, since only RSA keys support one."""
     if padded:
         raise InvalidArgument("only RSA keys support padding_scheme", field="padding_scheme")
 

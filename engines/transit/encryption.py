@@ -1,4 +1,4 @@
-"""Requests that encrypt and decrypt. None of them changes a key; encrypting under a name that has none makes one."""
+"""Handlers for `encrypt`, `decrypt`, `rewrap` and `datakey`. None modifies a key, but `encrypt` may create one."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import InvalidArgument
 
 DATA_BYTES_MAX = 768 * 1024
-"""The largest plaintext or input: what fits into a request in base64."""
+"""The maximum size of a plaintext or input, chosen so that its base64 encoding fits in a request."""
 
 _PREFIX = re.compile(r"vault:v([0-9]{1,9}):", re.ASCII)
 
@@ -80,7 +80,7 @@ REWRAP_REQUEST = with_batch(REWRAP)
 
 
 async def encrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Encrypt; makes the key when there is none."""
+    """Encrypt data, creating the key if it does not exist (upsert)."""
     key = await store.find(view, ctx.fields["name"])
     if key is None:
         key = await _make_for(ctx, view)
@@ -95,7 +95,6 @@ async def encrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def decrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Decrypt."""
     ciphers = _Ciphers(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
@@ -106,7 +105,7 @@ async def decrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def rewrap(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Decrypt, and encrypt with a newer version, without showing the plaintext."""
+    """Re-encrypt a ciphertext with a newer key version without returning the plaintext."""
     ciphers = _Ciphers(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
@@ -117,36 +116,36 @@ async def rewrap(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def data_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """A random key and its ciphertext, or that alone."""
+    """Generate a data key and return its ciphertext and, if requested, its plaintext."""
     if ctx.fields["what"] not in ("plaintext", "wrapped"):
         raise InvalidArgument('the type of a data key must be "plaintext" or "wrapped"', field="what")
     if ctx.data["bits"] not in (128, 256, 512):
         raise InvalidArgument("bits must be 128, 256 or 512", field="bits")
     ciphers = _Ciphers(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
     plaintext = ctx.random_bytes(ctx.data["bits"] // 8)
-    found = await ciphers.encrypt(plaintext, ctx.data, ctx.data["padding_scheme"])
+    data = await ciphers.encrypt(plaintext, ctx.data, ctx.data["padding_scheme"])
     if ctx.fields["what"] == "plaintext":
-        found["plaintext"] = base64.b64encode(plaintext).decode()
-    return Response(data=found)
+        data["plaintext"] = base64.b64encode(plaintext).decode()
+    return Response(data=data)
 
 
 async def key_exists(ctx: HandlerContext, view: StorageView) -> bool:
-    """Whether encrypting makes no key."""
+    """Return whether the key exists, which makes an encrypt request an update instead of a create."""
     return await store.find(view, ctx.fields["name"]) is not None
 
 
 def split(text: str, field: str) -> tuple[int, str]:
-    """The version in front of a ciphertext, a signature or an HMAC, and the rest. Raises InvalidArgument."""
-    found = _PREFIX.match(text.strip())
-    if found is None:
+    """Split a ciphertext, signature or HMAC into its key version and payload. Raises InvalidArgument."""
+    prefix = _PREFIX.match(text.strip())
+    if prefix is None:
         raise InvalidArgument(
             f"{field} must begin with a prefix that has the key version, such as vault:v1:", field=field
         )
-    return int(found[1]) or 1, text.strip()[found.end() :]
+    return int(prefix[1]) or 1, text.strip()[prefix.end() :]
 
 
 class _Ciphers:
-    """A key's ciphers for one request, by version."""
+    """A per-request cache of a key's ciphers, by version."""
 
     def __init__(self, hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key) -> None:
         self._hsm = hsm
@@ -159,10 +158,10 @@ class _Ciphers:
         version = self._key.version_to_use(item["key_version"])
         self._key.check_use(version, attributes.ENCRYPT, self._ctx.now)
         _refuse_nonce(item)
-        sealed = await (await self._version(version)).encrypt(
+        ciphertext = await (await self._version(version)).encrypt(
             plaintext, context=item["context"], associated=item.get("associated_data", b""), padded=padded
         )
-        return {"ciphertext": f"vault:v{version}:{base64.b64encode(sealed).decode()}", "key_version": version}
+        return {"ciphertext": f"vault:v{version}:{base64.b64encode(ciphertext).decode()}", "key_version": version}
 
     async def decrypt(self, item: Mapping[str, Any], padded: str) -> bytes:
         if not item["ciphertext"]:
@@ -172,11 +171,11 @@ class _Ciphers:
         self._key.check_use(version, attributes.DECRYPT, self._ctx.now)
         _refuse_nonce(item)
         try:
-            sealed = base64.b64decode(text, validate=True)
+            ciphertext = base64.b64decode(text, validate=True)
         except (ValueError, binascii.Error):
             raise InvalidArgument("ciphertext must be base64 after its version prefix", field="ciphertext") from None
         return await (await self._version(version)).decrypt(
-            sealed, context=item["context"], associated=item.get("associated_data", b""), padded=padded
+            ciphertext, context=item["context"], associated=item.get("associated_data", b""), padded=padded
         )
 
     async def _version(self, version: int) -> Cipher:
@@ -197,7 +196,7 @@ def _refuse_nonce(item: Mapping[str, Any]) -> None:
 
 
 async def _make_for(ctx: HandlerContext, view: StorageView) -> Key:
-    """The key that this request makes."""
+    """Create the missing key for an encrypt request, if upsert is allowed."""
     if ctx.operation not in (Operation.CREATE, Operation.UPDATE) or await store.upsert_disabled(view):
         raise InvalidArgument(
             "no key with this name exists, and this request cannot create it: create the key first", field="name"

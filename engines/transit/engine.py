@@ -1,4 +1,4 @@
-"""The transit engine's paths, and the rotation that it does by itself."""
+"""The transit engine's routes and automatic key rotation."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
 
 ROTATIONS = 20
-"""How many keys one piece of periodic work rotates."""
+"""The maximum number of keys rotated in one periodic run."""
 
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 class TransitEngine:
-    """Everything is in the view, or in the hardware security module of the nodes."""
+    """The transit secrets engine. Keys are stored in the mount's storage view or in the HSM."""
 
     type = "transit"
     help = "Encryption as a service: encryption, signatures and HMACs, compatible with Vault's transit engine."
@@ -51,16 +51,17 @@ class TransitEngine:
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()
         self._planned: dict[str, bytes] = {}
-        """See `hsm.rotate`."""
+        """The HSM object ids reserved for pending rotations, by label (see `hsm.rotate`)."""
         self._paths = (*_PATHS, *_paths_of(self._hsm))
 
     def paths(self) -> Sequence[PathSpec]:
-        """See Engine."""
         return self._paths
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Rotate keys that are due, and remove those whose time to be brought back is over. What the HSM takes part in
-        comes last: it may not answer."""
+        """Purge deleted keys whose recovery window has passed, and rotate keys that are due.
+
+        HSM operations run last, because the HSM may be unavailable.
+        """
         if await recovery.purge_overdue(context, view):
             return True
         this_hour = store.hour_of(context.now)
@@ -79,7 +80,7 @@ class TransitEngine:
                 try:
                     await rotate(context, view, name, key)
                 except FailedPrecondition:
-                    continue  # it has as many versions as it may
+                    continue  # the key has reached its version limit
                 rotated += 1
         if rotated:
             return True
@@ -104,7 +105,7 @@ def _write(handler: Handler, text: str, members: Mapping[str, Field]) -> Mapping
 
 
 def _use(handler: Handler, text: str, members: Mapping[str, Field]) -> Mapping[Operation, OperationSpec]:
-    """An operation that changes no key."""
+    """Define an operation that does not modify an existing key."""
     return {Operation.UPDATE: OperationSpec(handler, text, members, in_turn=False, reads=True)}
 
 
@@ -263,7 +264,7 @@ _PATHS: tuple[PathSpec, ...] = (
 
 
 def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
-    """Those that may use keys in the HSM."""
+    """Return the paths whose handlers may use the HSM."""
     sign = _use(partial(signing.sign_input, hsm), "Sign data.", signing.SIGN_REQUEST)
     verify = _use(partial(signing.verify, hsm), "Verify signatures or HMACs.", signing.VERIFY_REQUEST)
     hmac = _use(partial(signing.hmac, hsm), "Compute HMACs.", signing.HMAC_REQUEST)

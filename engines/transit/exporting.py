@@ -1,4 +1,4 @@
-"""Requests that take keys out."""
+"""Handlers for `export` and `byok-export`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _CBC_WARNING = "the separate AES-CBC key is not included: to decrypt CBC ciphert
 
 
 async def export(ctx: HandlerContext, view: StorageView) -> Response:
-    """The keys themselves, of all usable versions or of one."""
+    """Export the key material of one version or of all usable versions."""
     name, what = ctx.fields["name"], ctx.fields["what"]
     if what not in WHAT:
         raise InvalidArgument(f"the export type must be one of {', '.join(WHAT)}", field="what")
@@ -42,43 +42,45 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
     if what not in _KNOWN_TO_ALL:
         _check_exportable(key)
     kind = key.kind
-    able = {ENCRYPTION: kind.encrypts, SIGNING: kind.signs, PUBLIC: kind.has_public_key, CHAIN: kind.signs}
-    able[CBC] = key.type.startswith("aes") and not key.derived
-    if not able.get(what, True):
+    supported = {ENCRYPTION: kind.encrypts, SIGNING: kind.signs, PUBLIC: kind.has_public_key, CHAIN: kind.signs}
+    supported[CBC] = key.type.startswith("aes") and not key.derived
+    if not supported.get(what, True):
         raise InvalidArgument(f"a key of type {key.type} has no {what}", field="what")
-    shown = {}
+    exported = {}
     for number in _numbers(ctx, key):
         secret = None if what in _KNOWN_TO_ALL else await store.material(view, key, number)
-        shown[str(number)] = _exported(key, number, secret, what)
-    return Response(data={"name": name, "type": key.kind.api_name, "keys": shown})
+        exported[str(number)] = _exported(key, number, secret, what)
+    return Response(data={"name": name, "type": key.kind.api_name, "keys": exported})
 
 
 async def export_wrapped(ctx: HandlerContext, view: StorageView) -> Response:
-    """The keys, each wrapped for an RSA key of this mount: so that they can be imported where that is the wrapping key,
-    and nobody on the way sees them."""
+    """Export key versions wrapped with an RSA key of this mount (BYOK).
+
+    Only the destination that holds the private wrapping key can unwrap and import them.
+    """
     name = ctx.fields["name"]
-    to, key = await store.load(view, ctx.fields["destination"]), await store.find(view, name)
+    destination, key = await store.load(view, ctx.fields["destination"]), await store.find(view, name)
     if key is None:
         raise NotFound("no key with this name exists")
     _check_exportable(key)
-    if to.kind.family is not Family.RSA:
+    if destination.kind.family is not Family.RSA:
         raise InvalidArgument("the destination must be an RSA key: import the other side's wrapping_key as public_key")
-    shown = {}
+    exported = {}
     for number in _numbers(ctx, key):
         secret = await store.material(view, key, number)
         if secret.key:
-            form, public = import_form(key.kind, secret.key), to.versions[to.latest].public
+            form, public = import_form(key.kind, secret.key), destination.versions[destination.latest].public
             wrapped = await ctx.compute(_wrapped, form, ctx.random_bytes(AES_BYTES), public)
-            shown[str(number)] = _text(wrapped)
-    warnings = (_CBC_WARNING,) if any(key.versions[int(number)].separate_cbc for number in shown) else ()
-    return Response(data={"name": name, "type": key.kind.api_name, "keys": shown}, warnings=warnings)
+            exported[str(number)] = _text(wrapped)
+    warnings = (_CBC_WARNING,) if any(key.versions[int(number)].separate_cbc for number in exported) else ()
+    return Response(data={"name": name, "type": key.kind.api_name, "keys": exported}, warnings=warnings)
 
 
 def _wrapped(key: bytes, aes_key: bytes, public: bytes) -> bytes:
-    """What `transfer.py` unwraps."""
+    """Wrap a key in the format that the import endpoints accept."""
     oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), label=None)
-    sealed: bytes = public_key(_RSA, public).encrypt(aes_key, oaep)
-    return sealed + keywrap.aes_key_wrap_with_padding(aes_key, key)
+    encrypted_key: bytes = public_key(_RSA, public).encrypt(aes_key, oaep)
+    return encrypted_key + keywrap.aes_key_wrap_with_padding(aes_key, key)
 
 
 def _check_exportable(key: Key) -> None:
@@ -89,11 +91,11 @@ def _check_exportable(key: Key) -> None:
 
 
 def _numbers(ctx: HandlerContext, key: Key) -> list[int]:
-    """The versions that are asked for: all that are in use, or one."""
-    wanted = ctx.fields.get("version")
-    if wanted is None:
+    """Return the requested version number, or all usable versions if the path names none."""
+    requested = ctx.fields.get("version")
+    if requested is None:
         return [number for number in sorted(key.versions) if number >= key.min_decryption]
-    digits = str(key.latest) if wanted == "latest" else wanted.removeprefix("v")
+    digits = str(key.latest) if requested == "latest" else requested.removeprefix("v")
     if not digits.isascii() or not digits.isdecimal() or len(digits) > 9:
         raise InvalidArgument('version must be a number or "latest"', field="version")
     key.check_readable(int(digits), "version")

@@ -1,5 +1,7 @@
-"""Keys in a hardware security module: made there, used there, and named by the version that is stored. See also
-`core/plugin/helpers/crypto/hsm.py`."""
+"""Transit keys that are generated and used inside an HSM. The stored version only references the HSM object.
+
+See also `core/plugin/helpers/crypto/hsm.py`.
+"""
 
 from __future__ import annotations
 
@@ -45,40 +47,43 @@ async def make(
     *,
     private: bytes = b"",
 ) -> Response:
-    """Make a version in the module, and the key if there is none. changed: what the request wants beside. about: what
-    the answer says beside the version; None for an empty answer. private: one that was made elsewhere, as it is kept
-    (`key_types`), and put there instead."""
+    """Create a key version in the HSM, and the key if it does not exist.
+
+    changed: applies the request's other settings to the key.
+    about: additional response fields; None for an empty response.
+    private: a private key in storage format (`key_types`) to import instead of generating one.
+    """
     if kind.name not in _TYPES:
         raise InvalidArgument(f"a key in the HSM must have one of the types {', '.join(_TYPES)}", field="type")
     require_hsm(hsm)
-    name, which = ctx.fields["name"], ctx.random_bytes(ID_BYTES)
+    name, object_id = ctx.fields["name"], ctx.random_bytes(ID_BYTES)
     key_id = before.id if before else ctx.random_bytes(ID_BYTES).hex()
-    label, made, told = label_of(key_id), list[Version](), dict[str, Any]()
-    leftover = label if before is None else f"{label}:{which.hex()}"
+    label, created, response_data = label_of(key_id), list[Version](), dict[str, Any]()
+    leftover = label if before is None else f"{label}:{object_id.hex()}"
     mark_for_destruction(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
 
     async def do(_: ActContext) -> Mapping[str, Any]:
         if private:
-            await hsm.bring(label, which, kind.name, import_form(kind, private))
-            made.append(Version(created=ctx.now, public=public_of(kind, private), hsm=which))
+            await hsm.bring(label, object_id, kind.name, import_form(kind, private))
+            created.append(Version(created=ctx.now, public=public_of(kind, private), hsm=object_id))
         else:
-            made.append(await _generated(hsm, label, which, kind, ctx.now))
-        return told  # which `record` fills
+            created.append(await _generated(hsm, label, object_id, kind, ctx.now))
+        return response_data  # filled in by `record`
 
     async def record(view: StorageView) -> None:
-        there = await store.find(view, name)
-        if (there and there.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
+        current = await store.find(view, name)
+        if (current and current.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
             raise Conflict("the key was concurrently replaced or deleted: retry")
-        if there is None:
+        if current is None:
             await check_free(view, name)
-            key = Key(id=key_id, type=kind.name, latest=1, versions={1: made[0]}, imported=bool(private))
+            key = Key(id=key_id, type=kind.name, latest=1, versions={1: created[0]}, imported=bool(private))
         else:
-            key = msgspec.structs.replace(there, type=kind.name).with_version(made[0], imported=bool(private))
+            key = msgspec.structs.replace(current, type=kind.name).with_version(created[0], imported=bool(private))
         key = changed(key)
         view.delete(f"{LEFTOVER}/{leftover}")
-        store.save(view, name, there, key, {})
+        store.save(view, name, current, key, {})
         if about is not None:
-            told.update({**shown(name, key, key.latest), **about})
+            response_data.update({**shown(name, key, key.latest), **about})
 
     return Response(data={}, act=Act(do=do, record=record))
 
@@ -86,16 +91,19 @@ async def make(
 async def rotate(
     hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, view: StorageView, name: str, key: Key
 ) -> None:
-    """Do one of two pieces of a rotation by itself: enter what is going to be made as a leftover, then make it.
-    planned: keeps that between them, on this node alone, so that no two nodes make the same."""
+    """Perform the next step of an automatic rotation: first mark the future HSM object for cleanup, then generate it.
+
+    `planned` holds the object id between the steps. It is local to this node, so two nodes never generate the same
+    object.
+    """
     label = label_of(key.id)
-    which = planned.pop(label, b"")
-    leftover = f"{label}:{which.hex()}"
-    if not which or await view.get(f"{LEFTOVER}/{leftover}") is None:
-        planned[label] = which = context.random_bytes(ID_BYTES)
-        mark_for_destruction(view, f"{label}:{which.hex()}", int(context.now.timestamp()) + TAKEN_S)
+    object_id = planned.pop(label, b"")
+    leftover = f"{label}:{object_id.hex()}"
+    if not object_id or await view.get(f"{LEFTOVER}/{leftover}") is None:
+        planned[label] = object_id = context.random_bytes(ID_BYTES)
+        mark_for_destruction(view, f"{label}:{object_id.hex()}", int(context.now.timestamp()) + TAKEN_S)
         return
-    version = await _generated(hsm, label, which, key.kind, context.now)
+    version = await _generated(hsm, label, object_id, key.kind, context.now)
     view.delete(f"{LEFTOVER}/{leftover}")
     store.save(view, name, key, key.with_version(version), {})
 
@@ -103,13 +111,20 @@ async def rotate(
 async def use(
     hsm: Hsm, ctx: HandlerContext, key: Key, number: int, value: bytes, iv: bytes = b"", aad: bytes | None = None
 ) -> bytes:
-    """What a version makes of a value, as the request wants it (`jose.py`)."""
-    given = label_of(key.id), key.versions[number].hsm, key.type, ctx.fields["operation"], ctx.data["algorithm"], value
-    return await hsm.use(*given, iv=iv, aad=aad or b"")
+    """Perform the JOSE operation of the request (`jose.py`) on a value in the HSM."""
+    arguments = (
+        label_of(key.id),
+        key.versions[number].hsm,
+        key.type,
+        ctx.fields["operation"],
+        ctx.data["algorithm"],
+        value,
+    )
+    return await hsm.use(*arguments, iv=iv, aad=aad or b"")
 
 
 async def sign(hsm: Hsm, key: Key, number: int, data: bytes, form: Form) -> bytes:
-    """A signature of Vault's forms. Raises InvalidArgument for what modules have no name for."""
+    """Sign in the HSM, in Vault's signature format. Raises InvalidArgument for unsupported options."""
     algorithm = f"ES{key.kind.size}"
     if key.kind.family is Family.RSA:
         bits = form.hash.removeprefix("sha2-")
@@ -119,13 +134,13 @@ async def sign(hsm: Hsm, key: Key, number: int, data: bytes, form: Form) -> byte
                 field="hash_algorithm",
             )
         algorithm = f"{'RS' if form.algorithm == PKCS1 else 'PS'}{bits}"
-    place = label_of(key.id), key.versions[number].hsm, key.type
-    signature = await hsm.use(*place, "sign", algorithm, digest_for(data, form))
+    key_ref = label_of(key.id), key.versions[number].hsm, key.type
+    signature = await hsm.use(*key_ref, "sign", algorithm, digest_for(data, form))
     return from_jws(signature) if key.kind.family is Family.ECDSA and form.marshaling == ASN1 else signature
 
 
 async def hmac(hsm: Hsm, key: Key, number: int, data: bytes, algorithm: str) -> bytes:
-    """An HMAC, by a secret that is beside the key in the module."""
+    """Compute an HMAC with the HMAC key that is stored alongside the key in the HSM."""
     if algorithm.startswith("sha3"):
         raise InvalidArgument("the HSM supports HMACs only with sha1 and sha2", field="algorithm")
     return await hsm.use(label_of(key.id), key.versions[number].hsm, key.type, "hmac", algorithm, data)

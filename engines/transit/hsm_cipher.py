@@ -1,4 +1,4 @@
-"""Encryption by a key in a hardware security module, in the forms of `ciphers.py`."""
+"""Encryption with a key in an HSM, using the ciphertext formats of `ciphers.py`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _GCM = {"aes128-gcm96": "A128GCM", "aes256-gcm96": "A256GCM"}
 
 
 class HsmCipher:
-    """A Cipher. What takes a public key alone is done here, and the module asked for the rest."""
+    """A Cipher that performs public-key operations locally and all other operations in the HSM."""
 
     def __init__(
         self, hsm: Hsm, key: Key, version: int, random_bytes: Callable[[int], bytes], compute: Compute
@@ -23,22 +23,20 @@ class HsmCipher:
         self._place = label_of(key.id), key.versions[version].hsm, key.type
         self._algorithm = _GCM.get(key.type, "")
         self._random_bytes = random_bytes
-        nothing = Material(key=b"", hmac_key=b"")
+        no_material = Material(key=b"", hmac_key=b"")
         self._public: Cipher | None = None
         if not self._algorithm:
-            self._public = cipher(key, version, nothing, random_bytes, compute)
+            self._public = cipher(key, version, no_material, random_bytes, compute)
 
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """See Cipher."""
         if self._public is not None:
             return await self._public.encrypt(plaintext, context=context, associated=associated, padded=padded)
         refuse_padding(padded)
         nonce = self._random_bytes(NONCE_BYTES)
-        given = (*self._place, "encrypt", self._algorithm, plaintext)
-        return nonce + await self._hsm.use(*given, iv=nonce, aad=associated)
+        arguments = (*self._place, "encrypt", self._algorithm, plaintext)
+        return nonce + await self._hsm.use(*arguments, iv=nonce, aad=associated)
 
     async def decrypt(self, ciphertext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        """See Cipher."""
         if not self._algorithm:
             if context or associated:
                 raise InvalidArgument(
@@ -47,5 +45,5 @@ class HsmCipher:
             algorithm = "RSA1_5" if padded == PKCS1 else "RSA-OAEP-256"
             return await self._hsm.use(*self._place, "decrypt", algorithm, ciphertext)
         refuse_padding(padded)
-        given = (*self._place, "decrypt", self._algorithm, ciphertext[NONCE_BYTES:])
-        return await self._hsm.use(*given, iv=ciphertext[:NONCE_BYTES], aad=associated)
+        arguments = (*self._place, "decrypt", self._algorithm, ciphertext[NONCE_BYTES:])
+        return await self._hsm.use(*arguments, iv=ciphertext[:NONCE_BYTES], aad=associated)

@@ -1,6 +1,6 @@
-"""Requests that use a key by the names that JSON Web Algorithms (RFC 7518) have for what is to be done.
+"""Handler for `jose/<operation>/<name>`: cryptographic operations using JSON Web Algorithms (RFC 7518).
 
-They take and give plain bytes, without the version before them: who asks keeps the id of the version.
+Inputs and outputs have no version prefix, so the caller must store the version id.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound,
 
 
 async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Do one of `OPERATIONS`."""
+    """Perform one of `OPERATIONS` with a key version."""
     operation, data = ctx.fields["operation"], ctx.data
     if operation not in OPERATIONS:
         raise InvalidArgument(f"operation must be one of {', '.join(OPERATIONS)}", field="operation")
@@ -49,12 +49,14 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     jose.check_algorithm(key.type, operation, data["algorithm"])
     if operation == ENCRYPT and "CBC" in data["algorithm"] and not key.versions[number].separate_cbc:
         await _check_may_decrypt(ctx, key, number)
-    found = {"id": id_of(key, number), "version": number}
+    identity = {"id": id_of(key, number), "version": number}
     if operation == VERIFY:
         public = key.versions[number].public
         valid = jose.verify(public, data["value"], data["signature"], data["algorithm"])
-        return Response(data=found | {"valid": valid})
-    return Response(data=found | {name: _text(one) for name, one in (await _done(hsm, ctx, view, key, number)).items()})
+        return Response(data=identity | {"valid": valid})
+    return Response(
+        data=identity | {name: _text(value) for name, value in (await _done(hsm, ctx, view, key, number)).items()}
+    )
 
 
 async def _check_may_decrypt(ctx: HandlerContext, key: Key, number: int) -> None:
@@ -77,8 +79,8 @@ async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, numb
     if not secret:
         raise FailedPrecondition("this version can neither decrypt nor sign: only its public key was imported")
     if operation == SIGN:
-        given = secret, value, algorithm
-        return {"value": await ctx.compute(jose.sign, *given) if key.kind.is_costly else jose.sign(*given)}
+        arguments = secret, value, algorithm
+        return {"value": await ctx.compute(jose.sign, *arguments) if key.kind.is_costly else jose.sign(*arguments)}
     if algorithm in jose.RSA_ENCRYPTION_ALGORITHMS:
         return {"value": await ctx.compute(jose.decrypt, secret, value, algorithm)}
     if operation in (WRAP, UNWRAP):
@@ -144,12 +146,12 @@ def _decrypted(secret: bytes, value: bytes, data: Mapping[str, Any]) -> bytes:
 
 
 def _cbc_iv(ctx: HandlerContext, value: bytes) -> bytes:
-    """The iv of a request: a new one where it encrypts and brings none."""
+    """Return the request's IV, or a random IV if an encrypt request has none. Validate the IV and input lengths."""
     iv: bytes = ctx.data["iv"] or (ctx.random_bytes(BLOCK_BYTES) if ctx.fields["operation"] == ENCRYPT else b"")
     if len(iv) != BLOCK_BYTES:
         raise InvalidArgument(f"AES-CBC requires an iv of {BLOCK_BYTES} bytes", field="iv")
-    whole = ctx.data["algorithm"].endswith("PAD") and ctx.fields["operation"] == ENCRYPT
-    if len(value) % BLOCK_BYTES and not whole:
+    adds_padding = ctx.data["algorithm"].endswith("PAD") and ctx.fields["operation"] == ENCRYPT
+    if len(value) % BLOCK_BYTES and not adds_padding:
         raise InvalidArgument(
             f"value must have a multiple of {BLOCK_BYTES} bytes: for padding, use an algorithm such as A256CBCPAD",
             field="value",
@@ -158,15 +160,15 @@ def _cbc_iv(ctx: HandlerContext, value: bytes) -> bytes:
 
 
 def _by_cbc(secret: bytes, value: bytes, iv: bytes, algorithm: str, *, encrypts: bool) -> bytes:
-    cipher, pads = Cipher(AES(secret), CBC(iv)), PKCS7(BLOCK_BYTES * 8) if algorithm.endswith("PAD") else None
+    cipher, pkcs7 = Cipher(AES(secret), CBC(iv)), PKCS7(BLOCK_BYTES * 8) if algorithm.endswith("PAD") else None
     if encrypts:
-        padder, encryptor = pads and pads.padder(), cipher.encryptor()
-        whole = padder.update(value) + padder.finalize() if padder else value
-        return encryptor.update(whole) + encryptor.finalize()
-    decryptor, unpadder = cipher.decryptor(), pads and pads.unpadder()
-    opened = decryptor.update(value) + decryptor.finalize()
+        padder, encryptor = pkcs7 and pkcs7.padder(), cipher.encryptor()
+        padded = padder.update(value) + padder.finalize() if padder else value
+        return encryptor.update(padded) + encryptor.finalize()
+    decryptor, unpadder = cipher.decryptor(), pkcs7 and pkcs7.unpadder()
+    plaintext = decryptor.update(value) + decryptor.finalize()
     try:
-        return unpadder.update(opened) + unpadder.finalize() if unpadder else opened
+        return unpadder.update(plaintext) + unpadder.finalize() if unpadder else plaintext
     except ValueError:
         raise jose.decryption_failed() from None
 

@@ -1,4 +1,4 @@
-"""Making keys and their versions."""
+"""Creation and rotation of keys."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _ID_BYTES = 16
 
 
 class Means(Protocol):
-    """What both a request and periodic work are given."""
+    """The parts of the context that request handlers and periodic jobs have in common."""
 
     @property
     def now(self) -> datetime: ...
@@ -39,7 +39,7 @@ async def make(
     key_size: int = 0,
     **settings: Any,
 ) -> Key:
-    """A new key with its first version. settings: other members of `Key`."""
+    """Create and store a key with its first version. `settings` are additional fields of `Key`."""
     if convergent and not derived:
         raise InvalidArgument(
             "convergent encryption requires key derivation: set derived", field="convergent_encryption"
@@ -65,7 +65,7 @@ async def make(
 
 
 async def rotate(means: Means, view: StorageView, name: str, key: Key) -> Key:
-    """A key with a version more."""
+    """Generate and store a new version, and return the updated key."""
     if key.in_hsm:
         raise FailedPrecondition("this key is in an HSM: create its next version at versions/<name>")
     version, secret = await _version(means, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
@@ -75,7 +75,7 @@ async def rotate(means: Means, view: StorageView, name: str, key: Key) -> Key:
 
 
 def new_id(means: Means) -> str:
-    """An id for a key."""
+    """Generate a random key id."""
     return means.random_bytes(_ID_BYTES).hex()
 
 
@@ -99,6 +99,6 @@ async def _version(means: Means, kind: KeyType, key_size: int, convergent: int) 
 
 
 def imported_version(means: Means, kind: KeyType, secret: bytes, convergent: int = 0) -> tuple[Version, Material]:
-    """A version with this private key. Its HMAC key is a new one."""
+    """Build a version from a private key, with a newly generated HMAC key."""
     version = Version(created=means.now, public=public_of(kind, secret), convergent=convergent)
     return version, Material(key=secret, hmac_key=means.random_bytes(HMAC_BYTES_MIN))

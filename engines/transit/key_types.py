@@ -1,7 +1,7 @@
-"""The types of keys: what each can do, how one is made, and in which forms it comes in and goes out.
+"""Key types: their capabilities, generation, and import and export formats.
 
-A private key is kept as bytes: the key itself (AEAD, HMAC), the seed (Ed25519, ML-DSA, ML-KEM), or PKCS #8 (RSA,
-ECDSA). A public key is kept as SubjectPublicKeyInfo, and as its 32 bytes for Ed25519.
+A private key is stored as raw bytes (AEAD, HMAC), as a seed (Ed25519, ML-DSA, ML-KEM) or as PKCS #8 (RSA, ECDSA). A
+public key is stored as SubjectPublicKeyInfo, except for Ed25519 (32 raw bytes).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
 HMAC_BYTES_MIN, HMAC_BYTES_MAX = 32, 512
-"""The sizes of keys of the type hmac, and what an HMAC key beside another key has: the smallest."""
+"""The size limits for keys of type hmac. The HMAC key that accompanies other key types has the minimum size."""
 
 _DER, _PEM = serialization.Encoding.DER, serialization.Encoding.PEM
 CURVES: dict[str, type[ec.EllipticCurve]] = {
@@ -29,7 +29,7 @@ CURVES: dict[str, type[ec.EllipticCurve]] = {
     "ecdsa-p384": ec.SECP384R1,
     "ecdsa-p521": ec.SECP521R1,
 }
-"""By the names of their types."""
+"""The elliptic curves, by key type name."""
 
 _ML_DSA: dict[int, Any] = {44: mldsa.MLDSA44PrivateKey, 65: mldsa.MLDSA65PrivateKey, 87: mldsa.MLDSA87PrivateKey}
 _ML_KEM: dict[int, Any] = {768: mlkem.MLKEM768PrivateKey, 1024: mlkem.MLKEM1024PrivateKey}
@@ -43,7 +43,7 @@ _ML_PUBLIC: dict[str, Any] = {
 
 
 class Family(enum.Enum):
-    """Types that work alike."""
+    """A group of key types that share an implementation."""
 
     AEAD = enum.auto()
     RSA = enum.auto()
@@ -56,7 +56,7 @@ class Family(enum.Enum):
 
 @dataclass(frozen=True)
 class KeyType:
-    """One type. size: of an AEAD's key in bytes; of RSA and a curve in bits; the parameter set of the others."""
+    """A key type. `size` is in bytes (AEAD), in bits (RSA, ECDSA) or the parameter set (ML-DSA, ML-KEM)."""
 
     name: str
     family: Family
@@ -64,39 +64,39 @@ class KeyType:
 
     @property
     def encrypts(self) -> bool:
-        """Whether it encrypts and decrypts."""
+        """Whether the type supports encryption and decryption."""
         return self.family in (Family.AEAD, Family.RSA, Family.ML_KEM)
 
     @property
     def signs(self) -> bool:
-        """Whether it signs and verifies."""
+        """Whether the type supports signing and verification."""
         return self.family in (Family.RSA, Family.ECDSA, Family.ED25519, Family.ML_DSA)
 
     @property
     def derives(self) -> bool:
-        """Whether a key for each context can be derived from it."""
+        """Whether the type supports key derivation."""
         return self.family in (Family.AEAD, Family.ED25519)
 
     @property
     def has_public_key(self) -> bool:
-        """Whether there is a public key to it."""
+        """Whether the type is asymmetric."""
         return self.family not in (Family.AEAD, Family.HMAC)
 
     @property
     def imports_public_key(self) -> bool:
-        """Whether a public key can be imported alone."""
+        """Whether a public key can be imported without its private key."""
         return self.family in (Family.RSA, Family.ECDSA)
 
     @property
     def is_costly(self) -> bool:
-        """Whether an operation with the private key takes a large part of a millisecond, or many."""
+        """Whether a private-key operation is CPU-intensive: a large fraction of a millisecond or more."""
         return self.family in (Family.RSA, Family.ML_DSA, Family.ML_KEM) or (
             self.family is Family.ECDSA and self.name != "ecdsa-p256"
         )
 
     @property
     def parameter_set(self) -> str:
-        """What Vault's API has beside the name for post-quantum keys; empty for the others."""
+        """The `parameter_set` of a post-quantum key in Vault's API; empty for other types."""
         return str(self.size) if self.family in (Family.ML_DSA, Family.ML_KEM) else ""
 
     @property
@@ -131,18 +131,18 @@ NAMES = tuple(dict.fromkeys(name for one in TYPES.values() for name in (one.api_
 
 
 def type_of(name: str, parameter_set: str = "") -> KeyType:
-    """The type that a request names. Raises InvalidArgument."""
-    found = TYPES.get(name) or TYPES.get(f"{name}-{parameter_set}")
-    if found is None:
-        sets = ", ".join(one.parameter_set for one in TYPES.values() if one.api_name == name)
+    """Return the key type with this name and parameter set. Raises InvalidArgument."""
+    kind = TYPES.get(name) or TYPES.get(f"{name}-{parameter_set}")
+    if kind is None:
+        sets = ", ".join(candidate.parameter_set for candidate in TYPES.values() if candidate.api_name == name)
         raise InvalidArgument(f"parameter_set must be one of {sets}", field="parameter_set")
-    if parameter_set and parameter_set != found.parameter_set:
+    if parameter_set and parameter_set != kind.parameter_set:
         raise InvalidArgument("parameter_set is not valid for this key type", field="parameter_set")
-    return found
+    return kind
 
 
 async def generate(kind: KeyType, random_bytes: Callable[[int], bytes], compute: Compute, key_size: int) -> bytes:
-    """A new private key. key_size: of a key of the type hmac, in bytes."""
+    """Generate a private key. `key_size` is in bytes and applies only to type hmac."""
     match kind.family:
         case Family.AEAD:
             return random_bytes(kind.size)
@@ -159,23 +159,23 @@ async def generate(kind: KeyType, random_bytes: Callable[[int], bytes], compute:
 
 
 def _ec_key(curve: ec.EllipticCurve, seed: bytes) -> bytes:
-    """FIPS 186-5, A.2.1: from 64 bits more than the order has."""
+    """Generate an EC key from a seed at least 64 bits longer than the group order (FIPS 186-5, A.2.1)."""
     scalar = int.from_bytes(seed, "big") % (curve.group_order - 1) + 1
     return _pkcs8(ec.derive_private_key(scalar, curve))
 
 
 def _rsa_key(bits: int) -> bytes:
-    """Its randomness is the library's: there is no way to hand it any. So it is worked out once for a request."""
+    """Generate an RSA key. The library accepts no random source, so the result is computed only once per request."""
     return _pkcs8(rsa.generate_private_key(65537, bits))
 
 
 def _pkcs8(key: Any) -> bytes:
-    found: bytes = key.private_bytes(_DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    return found
+    der: bytes = key.private_bytes(_DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return der
 
 
 def private_key(kind: KeyType, key: bytes) -> Any:
-    """The private key as the library has it; none for symmetric keys. Made by us, or checked when it was imported."""
+    """Load a stored asymmetric private key as a `cryptography` object. Imported keys were validated on import."""
     match kind.family:
         case Family.ED25519:
             return ed25519.Ed25519PrivateKey.from_private_bytes(key)
@@ -188,14 +188,14 @@ def private_key(kind: KeyType, key: bytes) -> Any:
 
 
 def public_key(kind: KeyType, public: bytes) -> Any:
-    """The public key as the library has it."""
+    """Load a stored public key as a `cryptography` object."""
     if kind.family is Family.ED25519:
         return ed25519.Ed25519PublicKey.from_public_bytes(public)
     return serialization.load_der_public_key(public)
 
 
 def public_of(kind: KeyType, key: bytes) -> bytes:
-    """The public key to a private one, as it is kept; b"" for symmetric keys."""
+    """Return the public key of a private key in storage format, or b"" for a symmetric key."""
     return _public(kind, private_key(kind, key).public_key()) if kind.has_public_key else b""
 
 
@@ -203,32 +203,34 @@ def _public(kind: KeyType, public: Any) -> bytes:
     if kind.family is Family.ED25519:
         raw: bytes = public.public_bytes_raw()
         return raw
-    found: bytes = public.public_bytes(_DER, serialization.PublicFormat.SubjectPublicKeyInfo)
-    return found
+    der: bytes = public.public_bytes(_DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    return der
 
 
 def public_pem(kind: KeyType, public: bytes) -> str:
-    """A public key as PEM."""
+    """Encode a public key as PEM."""
     pem: bytes = public_key(kind, public).public_bytes(_PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     return pem.decode()
 
 
 def private_pem(kind: KeyType, key: bytes) -> str:
-    """A private key of an asymmetric type as PEM: in the older forms that Vault exports for RSA and ECDSA."""
-    older = kind.family in (Family.RSA, Family.ECDSA)
-    form = serialization.PrivateFormat.TraditionalOpenSSL if older else serialization.PrivateFormat.PKCS8
+    """Encode an asymmetric private key as PEM. RSA and ECDSA use the traditional OpenSSL format, as in Vault."""
+    traditional = kind.family in (Family.RSA, Family.ECDSA)
+    form = serialization.PrivateFormat.TraditionalOpenSSL if traditional else serialization.PrivateFormat.PKCS8
     pem: bytes = private_key(kind, key).private_bytes(_PEM, form, serialization.NoEncryption())
     return pem.decode()
 
 
 def import_form(kind: KeyType, key: bytes) -> bytes:
-    """A private key as `read_private` takes it."""
+    """Encode a private key in the format that `read_private` accepts."""
     return _pkcs8(private_key(kind, key)) if kind.has_public_key else key
 
 
 def read_private(kind: KeyType, given: bytes) -> bytes:
-    """An imported private key, as it is kept. given: the key itself for AEAD and HMAC, else PKCS #8. Raises
-    InvalidArgument."""
+    """Validate an imported private key and convert it to storage format.
+
+    The input is the raw key for AEAD and HMAC types, and PKCS #8 otherwise. Raises InvalidArgument.
+    """
     if kind.family is Family.AEAD:
         if len(given) != kind.size:
             raise _no_key(f"a key of this type must have {kind.size} bytes")
@@ -246,7 +248,7 @@ def read_private(kind: KeyType, given: bytes) -> bytes:
 
 
 def kept_form(kind: KeyType, key: Any) -> bytes:
-    """A private key of an asymmetric type, as it is kept. Raises InvalidArgument for one of another type."""
+    """Convert an asymmetric private key to storage format. Raises InvalidArgument if its type is not `kind`."""
     _check_type(kind, key.public_key())
     if kind.imports_public_key:
         return _pkcs8(key)
@@ -255,7 +257,7 @@ def kept_form(kind: KeyType, key: Any) -> bytes:
 
 
 def read_public(kind: KeyType, pem: str) -> bytes:
-    """An imported public key, as it is kept. Raises InvalidArgument."""
+    """Validate an imported public key and convert it to storage format. Raises InvalidArgument."""
     if not kind.imports_public_key:
         raise InvalidArgument("only RSA and ECDSA keys can be imported without their private key", field="public_key")
     try:
@@ -269,15 +271,15 @@ def read_public(kind: KeyType, pem: str) -> bytes:
 def _check_type(kind: KeyType, public: Any) -> None:
     match public:
         case rsa.RSAPublicKey():
-            found = f"rsa-{public.key_size}"
+            actual = f"rsa-{public.key_size}"
         case ec.EllipticCurvePublicKey():
-            found = next((name for name, curve in CURVES.items() if isinstance(public.curve, curve)), "")
+            actual = next((name for name, curve in CURVES.items() if isinstance(public.curve, curve)), "")
         case ed25519.Ed25519PublicKey():
-            found = "ed25519"
+            actual = "ed25519"
         case _:
-            found = next((name for name, one in _ML_PUBLIC.items() if isinstance(public, one)), "")
-    if found != kind.name:
-        raise _no_key(f"it is {'a key of type ' + found if found else 'of an unsupported type'}")
+            actual = next((name for name, key_class in _ML_PUBLIC.items() if isinstance(public, key_class)), "")
+    if actual != kind.name:
+        raise _no_key(f"it is {'a key of type ' + actual if actual else 'of an unsupported type'}")
 
 
 def _no_key(why: str) -> InvalidArgument:

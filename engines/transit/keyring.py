@@ -1,7 +1,6 @@
-"""What is stored of a key, and the changes that it goes through. Pure.
+"""The stored records of a key and their state transitions. No I/O.
 
-`Key` holds everything but the secrets, so that it may be kept in memory; `Material` holds those, a record for each
-version.
+`Key` contains no secrets, so it can be cached. The secrets are in one `Material` record per version.
 """
 
 from __future__ import annotations
@@ -17,21 +16,21 @@ from holdfast.engines.transit.key_types import TYPES, KeyType
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 AUTO_ROTATE_S_MIN = 3600
-"""The shortest period after which a key is rotated by itself."""
+"""The minimum automatic rotation period."""
 
 CONVERGENT = 3
-"""How a convergent nonce is made (ciphers.py): the scheme of new versions."""
+"""The convergent nonce scheme of new versions (see ciphers.py)."""
 
 
 class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What everybody may know of a version.
+    """The non-secret metadata of a key version.
 
-    public: see key_types; b"" for a symmetric key.
-    convergent: the scheme; 0 for none.
-    has_private: False where a public key was imported alone.
-    chain: its certificate and those above, DER.
-    attributes: None where it may be used for everything.
-    hsm: what names it in the hardware security module (`hsm.py`); b"" where its material is stored.
+    public: the public key (see key_types); b"" for a symmetric key.
+    convergent: the convergent nonce scheme; 0 for none.
+    has_private: False if only a public key was imported.
+    chain: the certificate chain in DER, leaf first.
+    attributes: usage restrictions; None if there are none.
+    hsm: the HSM object id (`hsm.py`); b"" if the material is in storage.
     separate_cbc: whether AES-CBC uses a key derived from the material (`ciphers.cbc_key`). Needs feature level 2.
     """
 
@@ -46,7 +45,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Material(msgspec.Struct, frozen=True, kw_only=True):
-    """The secrets of a version. key: see key_types. hmac_key: for HMACs, where the key itself is for something else."""
+    """The secrets of a version: the key (see key_types) and a separate HMAC key, used unless the type is hmac."""
 
     format: int = 1
     key: bytes
@@ -57,21 +56,21 @@ class Material(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Moment(msgspec.Struct, frozen=True):
-    """When a key was backed up or restored, and its newest version then."""
+    """The time of a backup or restore, and the key's latest version at that time."""
 
     time: datetime
     version: int
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A key with its versions.
+    """A key's configuration and version metadata.
 
-    id: names the records of its material.
-    type: of the newest version; RSA keys may have older ones of other sizes.
-    min_encryption: 0 where the newest version only is used unless a request says another.
-    key_size: of the type hmac, in bytes.
-    auto_rotate_s: 0 for never.
-    version_ttl_s: after which time versions that are made expire; 0 for never.
+    id: identifies the key's material records.
+    type: the type of the latest version; older versions of an RSA key may have other sizes.
+    min_encryption: the oldest version that a request may select for encryption; 0 for no minimum.
+    key_size: the size in bytes, for type hmac.
+    auto_rotate_s: the automatic rotation period; 0 disables automatic rotation.
+    version_ttl_s: the TTL of new versions; 0 if they do not expire.
     from_vault_api: preserves `obeys_deletion_allowed` once its versions are given attributes.
     """
 
@@ -99,12 +98,12 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def kind(self) -> KeyType:
-        """Its type."""
+        """The key type of the latest version."""
         return TYPES[self.type]
 
     @property
     def in_hsm(self) -> bool:
-        """Whether its versions are in a hardware security module."""
+        """Whether the key's versions are stored in an HSM."""
         return bool(self.versions[self.latest].hsm)
 
     @property
@@ -115,13 +114,13 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def rotates_at(self) -> datetime | None:
-        """When it is to be rotated by itself."""
+        """The time of the next automatic rotation, or None."""
         if not self.auto_rotate_s or (self.imported and not self.allow_rotation):
             return None
         return self.versions[self.latest].created + timedelta(seconds=self.auto_rotate_s)
 
     def with_version(self, version: Version, *, imported: bool = False) -> Key:
-        """A newer version, made here or imported."""
+        """Return a copy with a generated or imported version added as the latest."""
         if not imported and self.imported and not self.allow_rotation:
             raise FailedPrecondition(
                 "this key was imported without allow_rotation: import its next version at import_version"
@@ -135,7 +134,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         )
 
     def with_config(self, changes: Mapping[str, Any]) -> Key:
-        """Other settings: members of a request, None for those that it does not have."""
+        """Return a copy with the configuration parameters in `changes` applied. None leaves a setting unchanged."""
         for name in ("min_decryption_version", "min_encryption_version"):
             if (changes[name] or 0) > self.latest:
                 raise InvalidArgument(f"{name} is greater than the latest version, {self.latest}", field=name)
@@ -165,7 +164,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return changed
 
     def trimmed(self, oldest: int) -> Key:
-        """Without the versions before `oldest`."""
+        """Return a copy without the versions before `oldest`."""
         if not self.min_encryption:
             raise InvalidArgument(
                 "set min_encryption_version first: only versions before it can be trimmed", field=_OLDEST
@@ -177,11 +176,11 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
                 " encryption and decryption can be trimmed, and trimming is permanent",
                 field=_OLDEST,
             )
-        left = {number: version for number, version in self.versions.items() if number >= oldest}
-        return msgspec.structs.replace(self, min_available=oldest, versions=left)
+        remaining = {number: version for number, version in self.versions.items() if number >= oldest}
+        return msgspec.structs.replace(self, min_available=oldest, versions=remaining)
 
     def version_to_use(self, wanted: int) -> int:
-        """The version that encrypts or signs; wanted: 0 for the newest."""
+        """Return the version to encrypt or sign with. `wanted` is the requested version, or 0 for the latest."""
         if not 0 <= wanted <= self.latest:
             raise InvalidArgument(f"key_version is greater than the latest version, {self.latest}", field="key_version")
         version = wanted or self.latest
@@ -193,7 +192,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return version
 
     def check_readable(self, version: int, field: str) -> None:
-        """Raise InvalidArgument unless what a version made may be decrypted or verified."""
+        """Raise InvalidArgument unless the version may be used to decrypt or verify."""
         if version > self.latest:
             raise InvalidArgument(
                 f"{field} has a version greater than the key's latest version: it may belong to another key",
@@ -205,7 +204,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             )
 
     def check_use(self, version: int, operation: str, now: datetime) -> None:
-        """Raise FailedPrecondition unless the attributes of a version allow this (`attributes.OPERATIONS`)."""
+        """Raise FailedPrecondition unless the version's attributes allow the operation (`attributes.OPERATIONS`)."""
         if (attributes := self.versions[version].attributes) is not None:
             attributes.check(operation, now)
 
@@ -214,7 +213,7 @@ _OLDEST = "min_available_version"
 
 
 def check_period(seconds: int) -> int:
-    """A period after which a key is rotated by itself. Raises InvalidArgument."""
+    """Validate and return an automatic rotation period. Raises InvalidArgument."""
     if 0 < seconds < AUTO_ROTATE_S_MIN:
         raise InvalidArgument(
             "auto_rotate_period must be at least an hour, or 0 to disable automatic rotation",

@@ -1,4 +1,4 @@
-"""Requests about keys: making, reading, configuring, rotating, trimming and deleting them."""
+"""Handlers for `keys` and `config/keys`: create, read, configure, rotate, trim and delete keys."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from holdfast.engines.transit.keyring import Key, Moment, Version, check_period
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 VERSIONS_GOOD = 1000
-"""A key that has more says so. It is refused more when its record is full (`store.KEY_BYTES_MAX`)."""
+"""Responses include a warning above this number of versions. The hard limit is `store.KEY_BYTES_MAX`."""
 
 _TERRAFORMS = "min_encryption_versoin"
 
@@ -73,7 +73,7 @@ UPSERT = {"disable_upsert": Boolean("Do not create a missing key on an encrypt r
 
 
 async def create(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a key; one that is there stays as it is."""
+    """Create a key. An existing key is left unchanged."""
     data, name = ctx.data, ctx.fields["name"]
     kind = type_of(data["type"] or DEFAULT, data["parameter_set"])
     size = data["key_size"]
@@ -84,8 +84,8 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
         if not HMAC_BYTES_MIN <= size <= HMAC_BYTES_MAX:
             raise InvalidArgument(f"key_size must be {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes", field="key_size")
     period_s = check_period(data["auto_rotate_period"])
-    if (there := await store.find(view, name)) is not None:
-        return await _answer(view, name, there, "a key with this name already exists and was not changed")
+    if (existing := await store.find(view, name)) is not None:
+        return await _answer(view, name, existing, "a key with this name already exists and was not changed")
     key = await make(
         ctx,
         view,
@@ -102,7 +102,7 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
-    """A key's settings, and what may be known of its versions."""
+    """Return a key's configuration and version metadata."""
     key = await store.find(view, ctx.fields["name"])
     if key is None:
         raise NotFound("no key with this name exists")
@@ -110,13 +110,13 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def listed(ctx: HandlerContext, view: StorageView) -> Response:
-    """The names of the keys."""
+    """List the key names."""
     names, warnings = await names_in(ctx, view, store.KEYS)
     return Response(data={"keys": names}, warnings=warnings)
 
 
 async def configure(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change a key's settings."""
+    """Update a key's configuration."""
     name = ctx.fields["name"]
     key = await store.load(view, name)
     misspelt = ctx.data[_TERRAFORMS]
@@ -127,14 +127,14 @@ async def configure(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def rotate_now(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a new version."""
+    """Rotate a key by generating a new version."""
     name = ctx.fields["name"]
     key = await rotate(ctx, view, name, await store.load(view, name))
     return await _answer(view, name, key)
 
 
 async def trim(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove the oldest versions for good."""
+    """Permanently remove the oldest versions."""
     name = ctx.fields["name"]
     key = await store.load(view, name)
     trimmed = key.trimmed(ctx.data["min_available_version"])
@@ -144,7 +144,7 @@ async def trim(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove a key and all its versions, if that is allowed."""
+    """Permanently delete a key and all its versions, if deletion is allowed."""
     name = ctx.fields["name"]
     key = await store.load(view, name)
     if not key.deletion_allowed:
@@ -158,19 +158,19 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    """What holds for all keys of the mount."""
+    """Return the configuration that applies to all keys of the mount."""
     return Response(data={"disable_upsert": await store.upsert_disabled(view)})
 
 
 async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change that."""
+    """Update the configuration that applies to all keys of the mount."""
     if ctx.data["disable_upsert"] is not None:
         store.disable_upsert(view, ctx.data["disable_upsert"])
     return await read_config(ctx, view)
 
 
 async def _answer(view: StorageView, name: str, key: Key, *warnings: str, context: bytes = b"") -> Response:
-    """A key, and what its owner should know."""
+    """Build the response for a key, adding a warning if it has too many versions."""
     if len(key.versions) > VERSIONS_GOOD:
         warnings += (
             f"the key has {len(key.versions)} versions, which slows every request down: trim the oldest versions",
@@ -179,9 +179,9 @@ async def _answer(view: StorageView, name: str, key: Key, *warnings: str, contex
 
 
 async def _shown(view: StorageView, name: str, key: Key, context: bytes) -> dict[str, Any]:
-    """A key as Vault shows it. context: what the public keys are derived for."""
+    """Describe a key in Vault's response format. `context` is used to derive the public keys of a derived key."""
     kind = key.kind
-    found: dict[str, Any] = {
+    data: dict[str, Any] = {
         "name": name,
         "type": kind.api_name,
         "derived": key.derived,
@@ -200,28 +200,30 @@ async def _shown(view: StorageView, name: str, key: Key, context: bytes) -> dict
         "imported_key": key.imported,
     }
     if key.key_size:
-        found["key_size"] = key.key_size
+        data["key_size"] = key.key_size
     if key.version_ttl_s:
-        found["version_ttl"] = key.version_ttl_s
+        data["version_ttl"] = key.version_ttl_s
     if kind.parameter_set:
-        found["parameter_set"] = kind.parameter_set
+        data["parameter_set"] = kind.parameter_set
     if key.imported:
-        found["imported_key_allow_rotation"] = key.allow_rotation
+        data["imported_key_allow_rotation"] = key.allow_rotation
     if key.backed_up:
-        found["backup_info"] = _moment(key.backed_up)
+        data["backup_info"] = _moment(key.backed_up)
     if key.restored:
-        found["restore_info"] = _moment(key.restored)
+        data["restore_info"] = _moment(key.restored)
     if key.derived:
-        found |= {"kdf": "hkdf_sha256", "convergent_encryption": key.convergent}
+        data |= {"kdf": "hkdf_sha256", "convergent_encryption": key.convergent}
         if key.convergent:
-            found["convergent_encryption_version"] = -1  # it is each version's own
+            data["convergent_encryption_version"] = -1  # the scheme is set per version
     if kind.family is not Family.HMAC:
-        usable = {number: one for number, one in sorted(key.versions.items()) if number >= key.min_decryption}
-        found["keys"] = {
-            str(number): await _version(view, key, number, one, context) if kind.has_public_key else _seconds(one)
-            for number, one in usable.items()
+        usable = {number: version for number, version in sorted(key.versions.items()) if number >= key.min_decryption}
+        data["keys"] = {
+            str(number): await _version(view, key, number, version, context)
+            if kind.has_public_key
+            else _seconds(version)
+            for number, version in usable.items()
         }
-    return found
+    return data
 
 
 def _seconds(version: Version) -> int:

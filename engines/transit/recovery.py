@@ -1,7 +1,7 @@
-"""Keys that were deleted and can be brought back, until they are purged or their time is over.
+"""Soft deletion: a deleted key can be recovered until it is purged or its recovery window ends.
 
-deleted/<name>        the key as it was, with its times (`Deleted`); its material stays where it is
-purge/<hour>/<name>   there when it is removed for good in that hour, counted from 1970
+deleted/<name>        the key record with its deletion and purge times (`Deleted`); the material is not moved
+purge/<hour>/<name>   an index of scheduled purges, by hours since the Unix epoch
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from holdfast.proto.errors import AlreadyExists, Corruption, FailedPrecondition,
 DELETED = "deleted"
 PURGE = "purge"
 PURGES = 100
-"""How many keys one piece of periodic work removes."""
+"""The maximum number of keys purged in one periodic run."""
 
 
 class Deleted(msgspec.Struct, frozen=True, kw_only=True):
-    """A deleted key. protected: whether it was deleted under purge protection."""
+    """A soft-deleted key. `protected` is whether purge protection was enabled when it was deleted."""
 
     format: int = 1
     key: Key
@@ -38,19 +38,21 @@ class Deleted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def described(view: StorageView, name: str, key: Key, number: int) -> dict[str, Any]:
-    """A version with its attributes, and what would become of the key if it were deleted."""
+    """Describe a version with its attributes and the mount's deletion rules."""
     return shown(name, key, number) | (await rules(view)).shown()
 
 
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:
-    """Delete a key so that it can be brought back."""
+    """Soft-delete a key."""
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
         raise NotFound("no key with this name exists")
     await check_free(view, name)
-    held = await rules(view)
-    deleted = Deleted(key=key, deleted=ctx.now, purged=held.purged(ctx.now), protected=held.purge_protection)
+    deletion_rules = await rules(view)
+    deleted = Deleted(
+        key=key, deleted=ctx.now, purged=deletion_rules.purged(ctx.now), protected=deletion_rules.purge_protection
+    )
     store.set_aside(view, name, key)
     view.put(f"{DELETED}/{name}", msgspec.msgpack.encode(deleted))
     view.put(_due(name, deleted), b"")
@@ -58,19 +60,21 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
-    """A deleted key."""
+    """Return a soft-deleted key's metadata."""
     return Response(data=await _shown(view, ctx.fields["name"], await _load(view, ctx.fields["name"])))
 
 
 async def listed(ctx: HandlerContext, view: StorageView) -> Response:
-    """The deleted keys."""
+    """List the soft-deleted keys."""
     names, warnings = await names_in(ctx, view, DELETED)
-    info = {name: await _shown(view, name, one) async for name in paced(names) if (one := await _find(view, name))}
+    info = {
+        name: await _shown(view, name, deleted) async for name in paced(names) if (deleted := await _find(view, name))
+    }
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
 
 async def recover(ctx: HandlerContext, view: StorageView) -> Response:
-    """Bring a deleted key back."""
+    """Recover a soft-deleted key."""
     name = ctx.fields["name"]
     deleted = await _load(view, name)
     if await store.find(view, name) is not None:
@@ -81,7 +85,7 @@ async def recover(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def purge(ctx: HandlerContext, view: StorageView) -> Response:
-    """Remove a deleted key for good."""
+    """Permanently remove a soft-deleted key."""
     name = ctx.fields["name"]
     deleted = await _load(view, name)
     if deleted.protected:
@@ -98,15 +102,17 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
-    """Remove the keys whose time is over; whether there may be more."""
+    """Purge keys whose recovery window has ended. Return whether more may be due."""
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(PURGE, limit=10_000))
     for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
         names = await view.list(f"{PURGE}/{hour}", limit=PURGES)
-        found = {name: await _find(view, name) for name in names}
-        over = {name: one for name, one in found.items() if one is not None and one.purged <= context.now}
-        for name, deleted in over.items():
+        records = {name: await _find(view, name) for name in names}
+        overdue = {
+            name: record for name, record in records.items() if record is not None and record.purged <= context.now
+        }
+        for name, deleted in overdue.items():
             _remove(view, name, deleted)
-        if over:
+        if overdue:
             return True
     return False
 
@@ -133,15 +139,15 @@ def _due(name: str, deleted: Deleted) -> str:
 
 async def _shown(view: StorageView, name: str, deleted: Deleted) -> dict[str, Any]:
     times = {"deleted": unix_s(deleted.deleted), "purged": unix_s(deleted.purged)}
-    found = await described(view, name, deleted.key, deleted.key.latest)
-    return found | times | {"purge_protection": deleted.protected}
+    data = await described(view, name, deleted.key, deleted.key.latest)
+    return data | times | {"purge_protection": deleted.protected}
 
 
 async def _load(view: StorageView, name: str) -> Deleted:
-    found = await _find(view, name)
-    if found is None:
+    deleted = await _find(view, name)
+    if deleted is None:
         raise NotFound("no deleted key with this name exists")
-    return found
+    return deleted
 
 
 async def _find(view: StorageView, name: str) -> Deleted | None:
@@ -152,8 +158,8 @@ def _parse(record: bytes | None) -> Deleted | None:
     if record is None:
         return None
     try:
-        found = msgspec.msgpack.decode(record, type=Deleted)
-        _ = found.key.kind, found.key.versions[found.key.latest]
+        deleted = msgspec.msgpack.decode(record, type=Deleted)
+        _ = deleted.key.kind, deleted.key.versions[deleted.key.latest]
     except (*MALFORMED, KeyError):
         raise Corruption("a deleted key's record is corrupt: restore this node from its peers") from None
-    return found
+    return deleted

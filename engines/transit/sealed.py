@@ -1,4 +1,4 @@
-"""Requests about sealed backups: a key with all its versions, which nobody can read outside this mount."""
+"""Handlers for `sealed-backup` and `sealed-restore`: key backups that only this mount can decrypt."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class _Backup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
-    """A key with all its versions, sealed."""
+    """Return an encrypted backup of a key with all its versions."""
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
@@ -48,18 +48,18 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make the key anew, under its name and with the ids of its versions."""
+    """Restore a key under its original name and with its original version ids."""
     content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
     try:
-        found = msgspec.msgpack.decode(content, type=_Backup)
+        backup = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
         raise InvalidArgument(
             "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
         ) from None
-    await check_may_create(ctx, f"versions/{found.name}")
-    if await store.find(view, found.name) is not None:
+    await check_may_create(ctx, f"versions/{backup.name}")
+    if await store.find(view, backup.name) is not None:
         raise AlreadyExists("a key with this name already exists: delete and purge it first")
-    await check_free(view, found.name)
-    await check_restorable(view, found.key)
-    store.save(view, found.name, None, found.key, found.secrets)
-    return Response(data=await described(view, found.name, found.key, found.key.latest))
+    await check_free(view, backup.name)
+    await check_restorable(view, backup.key)
+    store.save(view, backup.name, None, backup.key, backup.secrets)
+    return Response(data=await described(view, backup.name, backup.key, backup.key.latest))

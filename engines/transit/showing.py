@@ -1,4 +1,4 @@
-"""Versions of keys with their attributes, as answers have them. Pure."""
+"""Version ids and the response format of a key version. No I/O."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from holdfast.engines.transit.keyring import Key
 
 
 def id_of(key: Key, number: int) -> str:
-    """What names a version among all there ever were."""
+    """Return the globally unique id of a version."""
     return version_ids.id_of(key.id, number)
 
 
 def number_of(key: Key, text: str) -> int:
-    """The version that a request names: by its id, its number, or "latest". Raises NotFound."""
+    """Resolve a version id, a version number or "latest" to a version number. Raises NotFound."""
     return version_ids.number_of(key.id, key.versions, key.latest, text)
 
 
 def shown(name: str, key: Key, number: int) -> dict[str, Any]:
-    """A version, without secrets."""
+    """Describe a version for a response, without secret material."""
     version, kind = key.versions[number], key.kind
     attributes = version.attributes or Attributes()
     size = key.key_size if kind.family is Family.HMAC else kind.size
     if kind.family is Family.RSA:
-        size = public_key(kind, version.public).key_size  # which may have changed since
+        size = public_key(kind, version.public).key_size  # the size can differ between versions
     return {
         "name": name,
         "id": id_of(key, number),

@@ -1,4 +1,4 @@
-"""Signatures and hashes, in the forms of Vault."""
+"""Signatures and hashes in Vault's formats."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ HASHES = tuple(_HASHES)
 
 @dataclass(frozen=True, kw_only=True)
 class HashName(Text):
-    """The name of a hash function, in any letter case, SHA-2 also as "sha256" or "SHA-256". choices: see Text."""
+    """A hash function parameter. It is case-insensitive, and SHA-2 may also be written "sha256" or "SHA-256"."""
 
     def read(self, value: Any, name: str) -> Any:
         if isinstance(value, str):
@@ -41,18 +41,18 @@ class HashName(Text):
 
 
 def digest_of(algorithm: str, data: bytes) -> bytes:
-    """The hash of some data."""
+    """Hash the data with the named algorithm."""
     return hashlib.new(hashlib_name(algorithm), data, usedforsecurity=False).digest()
 
 
 def hashlib_name(algorithm: str) -> str:
-    """What the standard library calls a hash function."""
+    """Convert Vault's name of a hash function to hashlib's."""
     return algorithm.replace("sha2-", "sha").replace("-", "_")
 
 
 @dataclass(frozen=True)
 class Form:
-    """How a signature is made. algorithm, salt: of RSA. prehashed: whether the input is a digest already."""
+    """Signature options. `algorithm` and `salt` apply to RSA. `prehashed` means that the input is already a digest."""
 
     hash: str = "sha2-256"
     marshaling: str = ASN1
@@ -61,7 +61,7 @@ class Form:
     prehashed: bool = False
 
     def check(self, kind: KeyType) -> None:
-        """Raise InvalidArgument for what a type of keys cannot do."""
+        """Raise InvalidArgument if the key type does not support these options."""
         if self.hash == NO_HASH and not (kind.family is Family.RSA and self.prehashed and self.algorithm == PKCS1):
             raise InvalidArgument(
                 "hash_algorithm none requires an RSA key, prehashed and signature_algorithm=pkcs1v15",
@@ -74,7 +74,7 @@ class Form:
 
 
 def sign(kind: KeyType, secret: bytes, data: bytes, form: Form) -> bytes:
-    """A signature. Raises InvalidArgument."""
+    """Sign the data. Raises InvalidArgument for invalid options or input."""
     key = private_key(kind, secret)
     signature: bytes
     match kind.family:
@@ -91,7 +91,7 @@ def sign(kind: KeyType, secret: bytes, data: bytes, form: Form) -> bytes:
 
 
 def is_genuine(kind: KeyType, public: bytes, data: bytes, signature: bytes, form: Form) -> bool:
-    """Whether a signature is one of these data under this key. Raises InvalidArgument for what is no signature."""
+    """Return whether the signature is valid for the data and key. Raises InvalidArgument if it is malformed."""
     key = public_key(kind, public)
     try:
         match kind.family:
@@ -108,14 +108,14 @@ def is_genuine(kind: KeyType, public: bytes, data: bytes, signature: bytes, form
 
 
 def as_text(signature: bytes, form: Form) -> str:
-    """A signature as text, without the version before it."""
+    """Encode a signature as base64 (base64url for JWS), without the version prefix."""
     if form.marshaling == JWS:
         return base64.urlsafe_b64encode(signature).rstrip(b"=").decode()
     return base64.b64encode(signature).decode()
 
 
 def from_text(text: str, form: Form) -> bytes:
-    """The signature that `as_text` was given. Raises InvalidArgument."""
+    """Decode a signature that `as_text` encoded. Raises InvalidArgument."""
     try:
         if form.marshaling == JWS:
             return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
@@ -139,7 +139,7 @@ def _asn1(signature: bytes, form: Form) -> bytes:
 
 
 def digest_for(data: bytes, form: Form) -> bytes:
-    """What is signed of some data. Raises InvalidArgument for a digest of another length."""
+    """Return the digest to sign. Raises InvalidArgument if prehashed input has the wrong length."""
     if not form.prehashed:
         return digest_of(form.hash, data)
     if form.hash != NO_HASH and len(data) != _HASHES[form.hash]().digest_size:
@@ -152,8 +152,14 @@ def _hashed(form: Form) -> Any:
 
 
 def _hash_as_long(digest: bytes) -> hashes.HashAlgorithm:
-    """ECDSA takes a digest as a number: which function made it does not matter, but its length does."""
-    return next(made for made in (one() for one in _HASHES.values()) if made.digest_size == len(digest))
+    """Return any hash algorithm with this digest's length. ECDSA treats the digest as a number, so only its length
+    matters.
+    """
+    return next(
+        algorithm
+        for algorithm in (hash_class() for hash_class in _HASHES.values())
+        if algorithm.digest_size == len(digest)
+    )
 
 
 def _padding(kind: KeyType, form: Form, *, signs: bool) -> padding.AsymmetricPadding:

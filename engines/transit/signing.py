@@ -1,4 +1,4 @@
-"""Requests that sign, verify and compute HMACs. None of them changes a key."""
+"""Handlers for `sign`, `verify` and `hmac`. None modifies a key."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ HMAC_REQUEST = {
 
 
 async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Sign."""
+    """Sign one input or a batch of inputs."""
     key = await store.load(view, ctx.fields["name"])
     form = _form(ctx, key)
     version = key.version_to_use(ctx.data["key_version"])
@@ -92,10 +92,10 @@ async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
             signature = await ctx.compute(sign, key.kind, private, data, form)
         else:
             signature = sign(key.kind, private, data, form)
-        found = {"signature": f"vault:v{version}:{as_text(signature, form)}", "key_version": version}
+        result = {"signature": f"vault:v{version}:{as_text(signature, form)}", "key_version": version}
         if key.derived:
-            found["public_key"] = base64.b64encode(public_of(key.kind, private)).decode()
-        return found
+            result["public_key"] = base64.b64encode(public_of(key.kind, private)).decode()
+        return result
 
     return await answer(ctx.data, SIGN, one, blank={"key_version": 0})
 
@@ -104,12 +104,12 @@ async def verify(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Verify signatures, or HMACs."""
     key = await store.load(view, ctx.fields["name"])
     items = ctx.data["batch_input"] or (ctx.data,)
-    given = {name for name in ("signature", "hmac") if any(item.get(name) for item in items)}
-    if len(given) != 1 or not all(item.get(*given) for item in items):
+    supplied = {name for name in ("signature", "hmac") if any(item.get(name) for item in items)}
+    if len(supplied) != 1 or not all(item.get(*supplied) for item in items):
         raise InvalidArgument(
             "send either signature or hmac, and use the same parameter in all items of a batch", field="signature"
         )
-    if given == {"hmac"}:
+    if supplied == {"hmac"}:
         return await _verify_hmacs(hsm, ctx, view, key)
     form, secrets = _form(ctx, key), store.Materials(view, key)
 
@@ -144,8 +144,8 @@ async def _hmac(hsm: Hsm, key: Key, secrets: store.Materials, version: int, data
     if key.versions[version].hsm:
         return await hmac_by_hsm(hsm, key, version, data, algorithm)
     secret = await secrets.of(version)
-    own = secret.key if key.kind.family is Family.HMAC else secret.hmac_key
-    return hmacs.digest(own, data, hashlib_name(algorithm))
+    hmac_key = secret.key if key.kind.family is Family.HMAC else secret.hmac_key
+    return hmacs.digest(hmac_key, data, hashlib_name(algorithm))
 
 
 async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key) -> Response:
@@ -156,17 +156,17 @@ async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: K
         key.check_readable(version, "hmac")
         key.check_use(version, attributes.VERIFY, ctx.now)
         try:
-            given = base64.b64decode(text, validate=True)
+            supplied = base64.b64decode(text, validate=True)
         except (ValueError, binascii.Error):
             raise InvalidArgument("hmac must be base64 after its version prefix", field="hmac") from None
         digest = await _hmac(hsm, key, secrets, version, item["input"] or b"", algorithm)
-        return {"valid": hmacs.compare_digest(digest, given)}
+        return {"valid": hmacs.compare_digest(digest, supplied)}
 
     return await answer(ctx.data, VERIFY, one, blank={"valid": False})
 
 
 def _form(ctx: HandlerContext, key: Key) -> Form:
-    """How a request wants its signatures. Raises InvalidArgument where the key gives none."""
+    """Parse the request's signature options. Raises InvalidArgument if the key does not support them."""
     if not key.kind.signs:
         raise InvalidArgument(f"a key of type {key.type} does not support signing or verification", field="name")
     data = ctx.data
@@ -182,10 +182,10 @@ def _form(ctx: HandlerContext, key: Key) -> Form:
 
 
 def _algorithm(ctx: HandlerContext, member: str, choices: tuple[str, ...]) -> str:
-    """The hash function: what the path says, else what the members say."""
-    given = ctx.fields.get("algorithm") or ctx.data[member] or ctx.data["algorithm"] or "sha2-256"
-    found: str = HashName("", choices=choices).read(given, member)
-    return found
+    """Return the requested hash function. The path takes precedence over the parameters."""
+    requested = ctx.fields.get("algorithm") or ctx.data[member] or ctx.data["algorithm"] or "sha2-256"
+    algorithm: str = HashName("", choices=choices).read(requested, member)
+    return algorithm
 
 
 def _needed(item: Mapping[str, Any], name: str) -> bytes:

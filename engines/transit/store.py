@@ -1,15 +1,15 @@
-"""Where a key stands in the mount's view:
+"""Storage of transit keys. The layout of the mount's view:
 
-keys/<name>              what may be known of it (`keyring.Key`)
+keys/<name>              the key's metadata (`keyring.Key`)
 material/<id>/<version>  the secrets of a version (`keyring.Material`)
-deleted/<name>           a key that was deleted and can be brought back (`recovery.py`)
-due/<hour>/<name>        there when it is to be rotated by itself in that hour, counted from 1970
-hsm-leftover/…           what is to be destroyed in the hardware security module (`core/plugin/helpers/crypto/hsm.py`)
-config/no-upsert         there when encrypting under a name that has no key makes none
-wrapping                 the private key that what is imported is wrapped for, once it was asked for
+deleted/<name>           a soft-deleted key (`recovery.py`)
+due/<hour>/<name>        an index of automatic rotations, by hours since the Unix epoch
+hsm-leftover/…           HSM objects to destroy (`core/plugin/helpers/crypto/hsm.py`)
+config/no-upsert         present if an encrypt request must not create a missing key
+wrapping                 the private wrapping key for imports, generated on first use
 
-All of a key changes in one batch. A key's id is random, so that one made anew under an old name never meets the old
-one's.
+All records of a key change atomically in one batch. Key ids are random, so a key that is re-created under the same name
+never uses the previous key's material.
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ _CONFIG = "config/no-upsert"
 _WRAPPING = "wrapping"
 
 KEY_BYTES_MAX = 1024 * 1024
-"""The largest record of a key: some 48,000 symmetric versions, or 1,800 of rsa-4096."""
+"""The maximum size of a key record: about 48,000 symmetric versions or 1,800 rsa-4096 versions."""
 
 _DECODER = msgspec.msgpack.Decoder(Key)
 _MATERIAL_DECODER = msgspec.msgpack.Decoder(Material)
 
 
 async def find(view: StorageView, name: str) -> Key | None:
-    """A key, if there is one."""
+    """Return a key, or None if it does not exist."""
     return await view.parsed(f"{KEYS}/{name}", _parse)
 
 
 async def load(view: StorageView, name: str) -> Key:
-    """A key that a request needs. Raises InvalidArgument, which is how Vault's clients know it."""
+    """Return a key. Raises InvalidArgument if it does not exist, as Vault clients expect."""
     key = await find(view, name)
     if key is None:
         raise InvalidArgument("no key with this name exists: create it at keys/<name>", field="name")
@@ -50,7 +50,7 @@ async def load(view: StorageView, name: str) -> Key:
 
 
 async def material(view: StorageView, key: Key, version: int) -> Material:
-    """The secrets of a version. Raises FailedPrecondition for one that is in a hardware security module."""
+    """Return the secrets of a version. Raises FailedPrecondition if the version is in an HSM."""
     if key.versions[version].hsm:
         raise FailedPrecondition("this key is in an HSM and never leaves it: use the HSM's own backup")
     record = await view.get(f"material/{key.id}/{version}")
@@ -60,28 +60,28 @@ async def material(view: StorageView, key: Key, version: int) -> Material:
 
 
 async def wrapping_key(view: StorageView) -> bytes | None:
-    """The private key that what is imported is wrapped for; None before it was asked for."""
+    """Return the private wrapping key for imports, or None if it has not been generated yet."""
     record = await view.get(_WRAPPING)
     return None if record is None else _material(record).key
 
 
 def save_wrapping_key(view: StorageView, key: bytes) -> None:
-    """Store that."""
+    """Store the private wrapping key for imports."""
     view.put(_WRAPPING, msgspec.msgpack.encode(Material(key=key, hmac_key=b"")))
 
 
 def _material(record: bytes) -> Material:
     try:
-        found = _MATERIAL_DECODER.decode(record)
+        decoded = _MATERIAL_DECODER.decode(record)
     except MALFORMED:
         # Not chained: the cause may quote the record.
         raise Corruption("a key version is corrupt: restore this node from its peers") from None
-    _check_format(found.format)
-    return found
+    _check_format(decoded.format)
+    return decoded
 
 
 class Materials:
-    """The secrets of a key's versions, each read once for a request."""
+    """A per-request cache of a key's material, by version."""
 
     def __init__(self, view: StorageView, key: Key) -> None:
         self._view = view
@@ -89,14 +89,14 @@ class Materials:
         self._read: dict[int, Material] = {}
 
     async def of(self, version: int) -> Material:
-        """Those of one version."""
+        """Return the material of a version."""
         if version not in self._read:
             self._read[version] = await material(self._view, self._key, version)
         return self._read[version]
 
 
 def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: Mapping[int, Material]) -> None:
-    """Store a key as it is after a change, with the material of its newer versions."""
+    """Store an updated key and the material of its new versions, and delete the material of removed versions."""
     if after != before:
         record = msgspec.msgpack.encode(after)
         if len(record) > KEY_BYTES_MAX:
@@ -105,27 +105,27 @@ def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: 
     for version in _versions(before) - (after.versions.keys() if before and before.id == after.id else set()):
         assert before is not None, "it has versions"
         view.delete(f"material/{before.id}/{version}")
-        if which := before.versions[version].hsm:
-            mark_for_destruction(view, f"{label_of(before.id)}:{which.hex()}")
+        if object_id := before.versions[version].hsm:
+            mark_for_destruction(view, f"{label_of(before.id)}:{object_id.hex()}")
     for version, secret in secrets.items():
         view.put(f"material/{after.id}/{version}", msgspec.msgpack.encode(secret))
     _schedule(view, name, before, after)
 
 
 def remove(view: StorageView, name: str, key: Key) -> None:
-    """Remove a key whole."""
+    """Delete a key's record and its material."""
     set_aside(view, name, key)
     remove_material(view, key)
 
 
 def set_aside(view: StorageView, name: str, key: Key) -> None:
-    """Remove a key's record and leave its material, so that `save` brings the key back."""
+    """Delete a key's record but retain its material, so that `save` can restore the key."""
     view.delete(f"{KEYS}/{name}")
     _schedule(view, name, key, None)
 
 
 def remove_material(view: StorageView, key: Key) -> None:
-    """Remove that for good."""
+    """Permanently delete the material of all versions of a key."""
     for version in key.versions:
         view.delete(f"material/{key.id}/{version}")
     if key.in_hsm:
@@ -133,12 +133,12 @@ def remove_material(view: StorageView, key: Key) -> None:
 
 
 async def upsert_disabled(view: StorageView) -> bool:
-    """Whether encrypting under a name that has no key makes none."""
+    """Return whether encrypt requests are prevented from creating missing keys."""
     return await view.get(_CONFIG) is not None
 
 
 def disable_upsert(view: StorageView, disabled: bool) -> None:  # noqa: FBT001
-    """Change that."""
+    """Set whether encrypt requests are prevented from creating missing keys."""
     if disabled:
         view.put(_CONFIG, b"\x01")
     else:
@@ -146,18 +146,18 @@ def disable_upsert(view: StorageView, disabled: bool) -> None:  # noqa: FBT001
 
 
 def hour_of(moment: datetime) -> int:
-    """The hour that a moment is in, counted from 1970."""
+    """Return the number of whole hours since the Unix epoch."""
     return int(moment.timestamp()) // 3600
 
 
 def _schedule(view: StorageView, name: str, before: Key | None, after: Key | None) -> None:
-    was, will_be = (key and key.rotates_at and hour_of(key.rotates_at) for key in (before, after))
-    if was == will_be:
+    old_hour, new_hour = (key and key.rotates_at and hour_of(key.rotates_at) for key in (before, after))
+    if old_hour == new_hour:
         return
-    if was:
-        view.delete(f"{DUE}/{was}/{name}")
-    if will_be:
-        view.put(f"{DUE}/{will_be}/{name}", b"")
+    if old_hour:
+        view.delete(f"{DUE}/{old_hour}/{name}")
+    if new_hour:
+        view.put(f"{DUE}/{new_hour}/{name}", b"")
 
 
 def _versions(key: Key | None) -> set[int]:

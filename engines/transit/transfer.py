@@ -1,7 +1,7 @@
-"""Requests that bring keys in, and those about backups.
+"""Handlers for key import (BYOK) and for plaintext backup and restore.
 
-What is imported is wrapped as Vault has it: 32 bytes of an AES key, encrypted with RSA-OAEP for the mount's wrapping
-key (4096 bits), and behind them the key itself, wrapped with that (AES-KWP, RFC 5649).
+Imported keys use Vault's wrapping format: a 32-byte AES key, encrypted with RSA-OAEP for the mount's 4096-bit wrapping
+key, followed by the target key, wrapped with that AES key (AES-KWP, RFC 5649).
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ RESTORE = {
 
 
 async def wrapping_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """The public key that what is imported is wrapped for; made when it is first asked for."""
+    """Return the public wrapping key for imports, generating the key pair on first use."""
     key = await store.wrapping_key(view)
     if key is None:
         key = await generate(_WRAPPING_TYPE, ctx.random_bytes, ctx.compute, 0)
@@ -82,7 +82,7 @@ async def wrapping_key(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def import_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a key of one that was made elsewhere."""
+    """Create a key from externally generated material."""
     data, name = ctx.data, ctx.fields["name"]
     kind = type_of((data["type"] or DEFAULT).lower(), data["parameter_set"])
     if await store.find(view, name) is not None:
@@ -118,7 +118,7 @@ async def import_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
 
 
 async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Give an imported key a newer version, or a version of it the private key to its public one."""
+    """Import a new version of an imported key, or add the private key to a version that has only a public key."""
     name = ctx.fields["name"]
     key = await store.load(view, name)
     if not key.imported:
@@ -130,14 +130,14 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
     if not number and version.has_private and not key.versions[key.latest].has_private:
         number = key.latest
     if number:
-        there = key.versions.get(number)
-        if there is None or there.has_private or there.public != version.public or not version.has_private:
+        existing = key.versions.get(number)
+        if existing is None or existing.has_private or existing.public != version.public or not version.has_private:
             raise InvalidArgument(
                 "version must name a version that has only a public key, and the imported private key must match it",
                 field="version",
             )
         secret = msgspec.structs.replace(secret, hmac_key=(await store.material(view, key, number)).hmac_key)
-        versions = {**key.versions, number: msgspec.structs.replace(there, has_private=True)}
+        versions = {**key.versions, number: msgspec.structs.replace(existing, has_private=True)}
         changed = msgspec.structs.replace(key, versions=versions)
     else:
         changed = key.with_version(version, imported=True)
@@ -154,7 +154,7 @@ async def _to_hsm(
     secret: Material,
     settings: Mapping[str, Any],
 ) -> Response:
-    """Put a version into the HSM. settings: members that the key gets."""
+    """Import a version into the HSM. `settings` are fields to set on the key."""
     if not secret.key or ctx.data.get("version"):
         raise InvalidArgument(
             "the HSM does not store a public key without its private key: send the private key", field="ciphertext"
@@ -167,7 +167,7 @@ async def _to_hsm(
 
 
 async def _given(ctx: HandlerContext, view: StorageView, kind: KeyType) -> tuple[Version, Material]:
-    """The version that a request brings."""
+    """Build a version from the wrapped key or the public key in the request."""
     wrapped, pem = ctx.data["ciphertext"], ctx.data["public_key"]
     if wrapped is None:
         if not pem:
@@ -178,19 +178,19 @@ async def _given(ctx: HandlerContext, view: StorageView, kind: KeyType) -> tuple
     if hashed is None:
         raise InvalidArgument(f"hash_function must be one of {', '.join(_HASHES).upper()}", field="hash_function")
     wrapping = await store.wrapping_key(view)
-    found = None if wrapping is None else await ctx.compute(_unwrapped, wrapping, wrapped, hashed)
-    if found is None:
+    unwrapped = None if wrapping is None else await ctx.compute(_unwrapped, wrapping, wrapped, hashed)
+    if unwrapped is None:
         raise InvalidArgument(
             "ciphertext cannot be decrypted: send a 32-byte AES key, encrypted with RSA-OAEP for this mount's"
             " wrapping_key using hash_function, followed by the target key, wrapped with that AES key using"
             " AES-KWP",
             field="ciphertext",
         )
-    return imported_version(ctx, kind, await ctx.compute(read_private, kind, found))
+    return imported_version(ctx, kind, await ctx.compute(read_private, kind, unwrapped))
 
 
 def _unwrapped(wrapping: bytes, wrapped: bytes, hashed: Any) -> bytes | None:
-    """What was wrapped for a key; None when it does not open."""
+    """Unwrap an imported key. Return None if decryption fails."""
     length = _WRAPPING_TYPE.size // 8
     key = private_key(_WRAPPING_TYPE, wrapping)
     try:
@@ -201,7 +201,7 @@ def _unwrapped(wrapping: bytes, wrapped: bytes, hashed: Any) -> bytes | None:
 
 
 async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
-    """A key with all its versions and settings, in plaintext."""
+    """Return a plaintext backup of a key with all its versions and settings."""
     name = ctx.fields["name"]
     key = await store.load(view, name)
     if not (key.exportable and key.allow_plaintext_backup):
@@ -216,9 +216,9 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a key of a backup, here or in Vault."""
-    named, key, secrets = await ctx.compute(backup.read, ctx.data["backup"], new_id(ctx))
-    name = ctx.fields.get("name") or named
+    """Restore a key from a backup created by Holdfast or Vault."""
+    original_name, key, secrets = await ctx.compute(backup.read, ctx.data["backup"], new_id(ctx))
+    name = ctx.fields.get("name") or original_name
     if not name or "/" in name or name in (".", "..") or not name.isprintable():
         raise InvalidArgument(
             "the key name in the backup is not valid in Holdfast: restore it at restore/<name>", field="backup"

@@ -1,4 +1,4 @@
-"""Requests about versions with attributes: made, imported, changed and listed, each with what it may be used for."""
+"""Handlers for `versions`: create, import, update and list key versions with their usage attributes."""
 
 from __future__ import annotations
 
@@ -37,18 +37,18 @@ LIST_KEYS = PAGING
 
 
 async def key_exists(ctx: HandlerContext, view: StorageView) -> bool:
-    """Whether a version is one more of a key."""
+    """Return whether the key exists, which makes adding a version an update instead of a create."""
     return await store.find(view, ctx.fields["name"]) is not None
 
 
 async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    """Make a version, and the key if there is none."""
-    name, given = ctx.fields["name"], ctx.data["private_key"]
+    """Generate or import a version, creating the key if it does not exist."""
+    name, supplied_key = ctx.fields["name"], ctx.data["private_key"]
     before = await store.find(view, name)
     kind = TYPES.get(ctx.data["type"] or (before.type if before else DEFAULT))
     if kind is None:
         raise InvalidArgument("type must include a parameter set, such as ml-dsa-65", field="type")
-    held = before
+    base_key = before
     if before is not None and before.kind is not kind:
         if not before.kind.family is kind.family is Family.RSA:
             raise InvalidArgument(
@@ -56,27 +56,27 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
                 " use another name",
                 field="type",
             )
-        held = msgspec.structs.replace(before, type=kind.name)
+        base_key = msgspec.structs.replace(before, type=kind.name)
     if before is None:
         await check_free(view, name)
     in_hsm = bool(before and before.in_hsm) if ctx.data["hsm"] is None else ctx.data["hsm"]
     if before is not None and before.in_hsm is not in_hsm:
         raise InvalidArgument("either all versions of a key are in the HSM or none: use another name", field="hsm")
     if in_hsm:
-        held_rules = (await rules(view)).shown()
-        if given is None:
-            return await make_in_hsm(hsm, ctx, view, before, kind, lambda key: _changed(ctx, key), held_rules)
-        private, rotated = await _read(ctx, kind, given), _rotates(before)
+        deletion_rules = (await rules(view)).shown()
+        if supplied_key is None:
+            return await make_in_hsm(hsm, ctx, view, before, kind, lambda key: _changed(ctx, key), deletion_rules)
+        private, allow_rotation = await _read(ctx, kind, supplied_key), _rotates(before)
 
         def brought(key: Key) -> Key:
-            return _changed(ctx, msgspec.structs.replace(key, allow_rotation=rotated))
+            return _changed(ctx, msgspec.structs.replace(key, allow_rotation=allow_rotation))
 
-        return await make_in_hsm(hsm, ctx, view, before, kind, brought, held_rules, private=private)
-    if given is not None:
-        key, secret = await _imported(ctx, held, kind, given)
+        return await make_in_hsm(hsm, ctx, view, before, kind, brought, deletion_rules, private=private)
+    if supplied_key is not None:
+        key, secret = await _imported(ctx, base_key, kind, supplied_key)
         secrets = {key.latest: secret}
-    elif held is not None:
-        key, secrets = await rotate(ctx, view, name, held), {}
+    elif base_key is not None:
+        key, secrets = await rotate(ctx, view, name, base_key), {}
     else:
         key, secrets = await make(ctx, view, name, kind, key_size=_size(kind)), {}
     key = _changed(ctx, key)
@@ -85,7 +85,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
-    """Change the attributes of a version."""
+    """Update the attributes of a version."""
     name, key, number = await _asked(ctx, view)
     before = key.versions[number].attributes or Attributes()
     changed = _with(key, number, before.changed(ctx.data, ctx.now))
@@ -95,12 +95,12 @@ async def update(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
-    """A version with its attributes."""
+    """Return a version with its attributes."""
     return Response(data=await described(view, *await _asked(ctx, view)))
 
 
 async def listed(ctx: HandlerContext, view: StorageView) -> Response:
-    """The keys, each with its newest version."""
+    """List the keys, each with its latest version."""
     names, warnings = await names_in(ctx, view, store.KEYS)
     info = {
         name: await described(view, name, key, key.latest)
@@ -111,7 +111,7 @@ async def listed(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def versions(ctx: HandlerContext, view: StorageView) -> Response:
-    """The versions of a key, oldest first."""
+    """List the versions of a key, oldest first."""
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
@@ -130,13 +130,13 @@ async def _asked(ctx: HandlerContext, view: StorageView) -> tuple[str, Key, int]
 
 
 async def _imported(ctx: HandlerContext, before: Key | None, kind: KeyType, given: bytes) -> tuple[Key, Material]:
-    """The key with a version that somebody brings."""
+    """Return the key with an imported version added, and that version's material."""
     version, secret = imported_version(ctx, kind, await _read(ctx, kind, given))
     if before is not None:
         changed = before.with_version(version, imported=True)
         return msgspec.structs.replace(changed, allow_rotation=_rotates(before)), secret
     size = len(secret.key) if kind.family is Family.HMAC else 0
-    made = Key(
+    key = Key(
         id=new_id(ctx),
         type=kind.name,
         latest=1,
@@ -145,11 +145,11 @@ async def _imported(ctx: HandlerContext, before: Key | None, kind: KeyType, give
         imported=True,
         allow_rotation=True,
     )
-    return made, secret
+    return key, secret
 
 
 async def _read(ctx: HandlerContext, kind: KeyType, given: bytes) -> bytes:
-    """A private key that somebody brings, as it is kept."""
+    """Validate an imported private key and convert it to storage format."""
     try:
         return await ctx.compute(read_private, kind, given)
     except InvalidArgument as error:
@@ -157,14 +157,14 @@ async def _read(ctx: HandlerContext, kind: KeyType, given: bytes) -> bytes:
 
 
 def _rotates(before: Key | None) -> bool:
-    """Whether a key may be rotated here once a version was imported: as until then."""
+    """Return `allow_rotation` for a key after an import: a key that could be rotated before still can."""
     return before is None or before.allow_rotation or not before.imported
 
 
 def _changed(ctx: HandlerContext, key: Key) -> Key:
-    """With what a request says of the newest version."""
-    first = key.versions[key.latest].attributes or Attributes()
-    return _with(key, key.latest, first.changed(ctx.data, ctx.now))
+    """Return the key with the request's attributes applied to its latest version."""
+    current = key.versions[key.latest].attributes or Attributes()
+    return _with(key, key.latest, current.changed(ctx.data, ctx.now))
 
 
 def _size(kind: KeyType) -> int:
