@@ -1,5 +1,4 @@
-"""What a node has applied of late, to be sent to other clusters. Entries stand here as in the log, which holds the
-newest of them anyway; what their batches did is worked out when somebody asks."""
+"""A node's recently applied log entries, from which the feed for secondaries is computed on request."""
 
 from __future__ import annotations
 
@@ -16,20 +15,20 @@ from holdfast.storage.batch import Change
 from holdfast.storage.keys import KeyClass
 
 BYTES_MAX = 64 * 1024 * 1024
-"""How many bytes of entries are kept: about as much as the log itself keeps in memory, which are the same entries."""
+"""The size limit of the backlog. It is about the size of the log's in-memory cache, which holds the same entries."""
 
 COUNT_MAX = 262_144
 
 FIRST_KEY = KeyClass.LOCAL.value
-"""Keys from here on are data. Those before are of the cluster's own records."""
+"""The first data key. Smaller keys are the cluster's own records."""
 
 
 class InconsistentState(Exception):
-    """This cluster was sent a copy itself: the state after these entries is of no single moment."""
+    """The entries are part of a copy that this cluster received, so the state after them is inconsistent."""
 
 
 class BacklogPart(msgspec.Struct, frozen=True):
-    """What some entries did. at: the last of them. ahead: by how much revisions were ahead of indexes there."""
+    """The changes of consecutive entries. at: the last entry. ahead: revision minus log index at that entry."""
 
     changes: tuple[Change, ...]
     at: Position
@@ -37,7 +36,7 @@ class BacklogPart(msgspec.Struct, frozen=True):
 
 
 class Backlog:
-    """See the module. start: what the node had applied before. ahead: see BacklogPart."""
+    """A bounded queue of applied entries. start: the position before the first. ahead: as in BacklogPart."""
 
     def __init__(
         self, start: Position, *, ahead: int = 0, bytes_max: int = BYTES_MAX, count_max: int = COUNT_MAX
@@ -55,33 +54,35 @@ class Backlog:
         return self._before[0] + len(self._entries)
 
     def add(self, entries: Sequence[Entry], outcomes: Sequence[Sequence[Outcome]]) -> None:
-        """Entries were applied."""
-        for entry, of_batches in zip(entries, outcomes, strict=True):
-            applied = next((outcome for outcome in reversed(of_batches) if isinstance(outcome, Applied)), None)
+        """Append applied entries, and evict the oldest ones beyond the limits."""
+        for entry, entry_outcomes in zip(entries, outcomes, strict=True):
+            applied = next((outcome for outcome in reversed(entry_outcomes) if isinstance(outcome, Applied)), None)
             if applied is not None:
                 self._ahead = applied.revision - entry.index
-            self._entries.append((entry, of_batches, self._ahead))
+            self._entries.append((entry, entry_outcomes, self._ahead))
             self._bytes += len(entry.payload)
         while self._bytes > self._bytes_max or len(self._entries) > self._count_max:
-            gone, *_ = self._entries.popleft()
-            self._bytes -= len(gone.payload)
-            self._before = gone.index, gone.digest
+            evicted, *_ = self._entries.popleft()
+            self._bytes -= len(evicted.payload)
+            self._before = evicted.index, evicted.digest
 
     def knows(self, index: int, digest: bytes) -> bool:
-        """Whether this place is in this log, and everything after it is here."""
-        place = index - self._before[0]
-        if place == 0:
+        """Return whether this position is in this log and all later entries are in the backlog."""
+        offset = index - self._before[0]
+        if offset == 0:
             return digest == self._before[1]
-        return 0 < place <= len(self._entries) and self._entries[place - 1][0].digest == digest
+        return 0 < offset <= len(self._entries) and self._entries[offset - 1][0].digest == digest
 
     def after(self, index: int, extent: Extent, *, bytes_max: int) -> BacklogPart | None:
-        """What the entries after `index` did, up to about so many bytes: whole entries, and at least one. None when
-        there is none. To be asked for a place that `knows` knows. Raises Torn."""
+        """Return the changes after `index`, which `knows` must accept, or None if there are no later entries.
+
+        The result covers whole entries, at least one, up to about `bytes_max`. Raises InconsistentState.
+        """
         changes: list[Change] = []
         size = ahead = 0
         last: Entry | None = None
-        for place in range(index - self._before[0], len(self._entries)):
-            entry, outcomes, ahead_here = self._entries[place]
+        for offset in range(index - self._before[0], len(self._entries)):
+            entry, outcomes, ahead_here = self._entries[offset]
             if last is not None and size + len(entry.payload) > bytes_max:
                 break
             changes += changes_of(entry, outcomes, extent)
@@ -93,7 +94,7 @@ class Backlog:
 
 
 def changes_of(entry: Entry, outcomes: Sequence[Outcome], extent: Extent) -> Iterator[Change]:
-    """What the batches of an entry did that took effect, as far as a secondary gets it. Raises Torn."""
+    """Yield the changes of an entry's applied batches that are within the extent. Raises InconsistentState."""
     if entry.kind is not Kind.BATCHES:
         return
     for batch, outcome in zip(split_batches(entry.payload), outcomes, strict=True):

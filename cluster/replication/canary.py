@@ -1,5 +1,6 @@
-"""A write that a primary makes every few seconds for its secondaries: each reports the latest one that its own majority
-has. So people see that writes arrive, and how long that takes, also when nobody writes anything."""
+"""The canary: a write that a primary makes every few seconds, and that each secondary reports once it has committed it.
+It measures replication latency even when the cluster is idle.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ REMEMBERED_MAX = 1000
 
 
 class Canaries:
-    """Those of a primary's leader. `step` is for a LeaderLoop."""
+    """Writes and tracks canaries on the leader of a primary. A LeaderLoop calls `step`."""
 
     def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, runtime: Runtime) -> None:
         self._raft = raft
@@ -33,7 +34,7 @@ class Canaries:
         self._back: dict[str, tuple[int, float | None]] = {}
 
     async def step(self) -> float:
-        """Send one, if it is time."""
+        """Write a canary if one is due. Return the time until the next step."""
         standing, status, now_s = self._standings.current, self._raft.status(), self._runtime.monotonic()
         leads = status.leader_id == status.node_id and status.ready
         if standing is None or not leads or not (standing.feeds and standing.secondaries):
@@ -54,26 +55,33 @@ class Canaries:
         await self._raft.propose(Batch(puts=(Put(CANARY_KEY, canary),)), timeout_s=COMMIT_S)
 
     def reported(self, secondary: str, canary: Canary | None) -> None:
-        """A secondary says which one it has."""
-        back, took_s = self._back.setdefault(secondary, (self._number, None))
+        """Record the latest canary that a secondary has."""
+        acknowledged, took_s = self._back.setdefault(secondary, (self._number, None))
         if (
             canary is not None
             and canary.leader == self._leader
-            and canary.number > back
+            and canary.number > acknowledged
             and canary.number in self._sent
         ):
             took_s = self._runtime.monotonic() - self._sent[canary.number]
             self._back[secondary] = canary.number, took_s
 
     def age_s(self, secondary: str) -> float | None:
-        """How old the latest one is that is known to be there; None where none is."""
-        back, took_s = self._back.get(secondary, (0, None))
-        return None if took_s is None or back not in self._sent else self._runtime.monotonic() - self._sent[back]
+        """Return the age of the latest canary that the secondary has acknowledged, or None."""
+        acknowledged, took_s = self._back.get(secondary, (0, None))
+        return (
+            None
+            if took_s is None or acknowledged not in self._sent
+            else self._runtime.monotonic() - self._sent[acknowledged]
+        )
 
     def round_trip_s(self, secondary: str) -> float | None:
-        """How long the latest one took there and back, or for how long one has been away that is not back yet, if that
-        is longer. None while nothing is known."""
-        back, took_s = self._back.get(secondary, (self._number, None))
-        away = next((sent_s for number, sent_s in self._sent.items() if number > back), None)
+        """Return the latest round-trip time, or the age of the oldest unacknowledged canary if that is greater. Return
+        None if neither is known.
+        """
+        acknowledged, took_s = self._back.get(secondary, (self._number, None))
+        pending_since_s = next((sent_s for number, sent_s in self._sent.items() if number > acknowledged), None)
         known = [] if took_s is None else [took_s]
-        return max([*known, *([] if away is None else [self._runtime.monotonic() - away])], default=None)
+        return max(
+            [*known, *([] if pending_since_s is None else [self._runtime.monotonic() - pending_since_s])], default=None
+        )

@@ -1,5 +1,7 @@
-"""A secondary's state is made what its primary's is, whatever it was before: ranges of keys are compared, and those
-that differ are read. Writes go on at the primary meanwhile; the feed brings them from the place where this began."""
+"""The copy: synchronizes a secondary from any state, by comparing key ranges and reading those that differ.
+
+The primary keeps accepting writes meanwhile. The feed delivers them, starting at the position where the copy began.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from holdfast.cluster.replication.receiver import Progress
 
 WRITTEN_BYTES = 1024 * 1024
-"""How much is committed at a time, less the last record."""
+"""The approximate size of one commit."""
 
 DELETED_RECORDS = 250
 """How many excluded records are deleted at a time. Their keys fit in WRITTEN_BYTES."""
@@ -36,7 +38,7 @@ Commit = Callable[[Iterable[Change], wire.LogPosition, Bookmark], Awaitable[None
 
 
 class FullCopy:
-    """One copy. commit: see Receiver."""
+    """One copy from the primary. commit: `Receiver.commit`."""
 
     def __init__(
         self,
@@ -48,7 +50,7 @@ class FullCopy:
         *,
         before: Bookmark,
     ) -> None:
-        """before: where this cluster was."""
+        """before: this cluster's bookmark before the copy."""
         held = before.held(raft.state.restored_at)
         self._usable = before.usable
         self._held = held
@@ -66,8 +68,10 @@ class FullCopy:
         self._unsettled: tuple[KeyRange, ...] | None = None
 
     async def run(self) -> Bookmark:
-        """Copy what differs. Returns the bookmark from which the feed goes on. Raises PrimaryTrouble and what `commit`
-        raises; then the next copy finds less that differs."""
+        """Copy the ranges that differ, and return the bookmark from which the feed continues.
+
+        Raises PrimaryError and the errors of `commit`. The next copy then skips what was already copied.
+        """
         after = self._first
         while True:
             compared = await self._compare(after, retained_after=b"" if self._start is None else None)
@@ -75,16 +79,16 @@ class FullCopy:
                 self._extent = compared.extent
                 await self._take_keyring(compared)
             if next(self._raft.state.stored_after(after), None) is None:
-                await self._copy(after, b"")  # nothing here to compare
+                await self._copy(after, b"")  # no local records to compare
                 break
-            for one in compared.ranges:
-                if digest_of(self._raft.state.stored_after(after, one.last)) != one.digest:
-                    await self._copy(after, one.last)
-                after = one.last
+            for key_range in compared.ranges:
+                if digest_of(self._raft.state.stored_after(after, key_range.last)) != key_range.digest:
+                    await self._copy(after, key_range.last)
+                after = key_range.last
                 self._progress.compared += 1
-                await asyncio.sleep(0)  # the event loop has other work, too
+                await asyncio.sleep(0)  # yield to the event loop
             if compared.end:
-                await self._copy(after, b"")  # what is here after the last record there
+                await self._copy(after, b"")  # removes local records after the primary's last
                 break
         return await self._finish()
 
@@ -131,8 +135,8 @@ class FullCopy:
         return await self._primary.ask(name, replace(question, shared_epoch=self._shared_epoch), form)
 
     async def _compare(self, after: bytes, *, retained_after: bytes | None) -> wire.Compared:
-        question = wire.Compare(self._name, self._epoch, after, self._from, retained_after=retained_after)
-        compared = await self._ask(wire.COMPARE, question, wire.Compared)
+        request = wire.Compare(self._name, self._epoch, after, self._from, retained_after=retained_after)
+        compared = await self._ask(wire.COMPARE, request, wire.Compared)
         self._read_at(compared.at)
         return compared
 
@@ -146,33 +150,33 @@ class FullCopy:
             if compared.retained_next is None:
                 break
             compared = await self._compare(self._first, retained_after=compared.retained_next)
-        here = self._raft.state.get(KEYRING_KEY)
-        if here is None or (split_link(here.value)[1], here.revision) != (keyring, revision):
+        local = self._raft.state.get(KEYRING_KEY)
+        if local is None or (split_link(local.value)[1], local.revision) != (keyring, revision):
             await self._write([Change(revision, (Put(KEYRING_KEY, keyring),))])
 
     async def _copy(self, after: bytes, until: bytes) -> None:
-        """Have here what is there between two keys."""
-        coming = asyncio.ensure_future(self._read(after, until))
+        """Replace the records between two keys with the primary's."""
+        prefetch = asyncio.ensure_future(self._read(after, until))
         try:
             while True:
-                page = await coming
+                page = await prefetch
                 self._read_at(page.at)
                 last = until if page.complete else page.records[-1][0]
-                if not page.complete:  # on its way while this one is committed
-                    coming = asyncio.ensure_future(self._read(last, until))
+                if not page.complete:  # prefetch the next page during the commit
+                    prefetch = asyncio.ensure_future(self._read(last, until))
                 await self._replace(after, last, page.records)
                 if page.complete:
                     return
                 after = last
         finally:
-            coming.cancel()
-            await asyncio.gather(coming, return_exceptions=True)  # what it met does not matter any more
+            prefetch.cancel()
+            await asyncio.gather(prefetch, return_exceptions=True)  # its error no longer matters
 
     async def _read(self, after: bytes, until: bytes) -> wire.Records:
         return await self._ask(wire.READ, wire.Read(self._name, self._epoch, after, until, self._from), wire.Records)
 
     async def _replace(self, after: bytes, last: bytes, there: Iterable[Stored]) -> None:
-        """Put and delete what makes the records between two keys these."""
+        """Commit the puts and deletes that make the records between two keys equal to `there`."""
         wanted = dict(there)
         changes: list[Change] = []
         size = 0

@@ -1,4 +1,4 @@
-"""Who of two clusters is the primary. Pure."""
+"""Pure functions that compare epoch histories, to decide which of two clusters is the primary."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ ALL_SHARED = (KeyClass.SHARED.value,)
 """The gaps of a promoted cluster whose filter is unknown."""
 
 EPOCHS_KEPT = 256
-"""How many of the latest epochs a cluster remembers: as many promotions may pass while another one is away."""
+"""How many epochs a cluster remembers, and so how many promotions an offline cluster may miss."""
 
 
 class EpochRelation(enum.Enum):
-    """What the epochs of another cluster say to this one."""
+    """How another cluster's history relates to this cluster's."""
 
     SAME = "same"
-    """Both are of one epoch."""
+    """Both clusters are in the same epoch."""
     NEWER = "newer"
-    """The other one goes on from here: this cluster was superseded."""
+    """The other history continues this one: this cluster was superseded."""
     OLDER = "older"
-    """This cluster goes on from there."""
+    """This history continues the other one."""
     APART = "apart"
-    """Two were promoted apart from each other."""
+    """The clusters were promoted independently."""
 
 
 def compare(ours: Sequence[Epoch], theirs: Sequence[Epoch]) -> EpochRelation:
-    """What `theirs` says to a cluster of the epochs `ours`. Neither is empty."""
+    """Return how `theirs` relates to `ours`. Neither may be empty."""
     if ours[-1].id == theirs[-1].id:
         return EpochRelation.SAME
     if ours[-1].id in {epoch.id for epoch in theirs}:
@@ -43,13 +43,13 @@ def compare(ours: Sequence[Epoch], theirs: Sequence[Epoch]) -> EpochRelation:
 
 
 def successor(epochs: Sequence[Epoch], *, after: int, random_bytes: Callable[[int], bytes]) -> tuple[Epoch, ...]:
-    """The epochs after a promotion, or at the beginning when there were none."""
+    """Return the history with a new epoch appended."""
     number = epochs[-1].number + 1 if epochs else 1
     return (*epochs[-EPOCHS_KEPT + 1 :], Epoch(number, random_bytes(16).hex(), after))
 
 
 def began_after(current: str, theirs: Sequence[Epoch]) -> int:
-    """Up to which revision the epoch that followed `current` had everything of it."""
+    """Return the last revision of the epoch `current` that its successor in `theirs` had."""
     ids = [epoch.id for epoch in theirs]
     return theirs[ids.index(current) + 1].after
 

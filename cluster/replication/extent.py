@@ -1,5 +1,6 @@
-"""What a secondary gets: everything, or what clusters share, less what was filtered out. Decided by the keys of records
-as they are stored, so that a sealed node decides in the same way."""
+"""The extent: the keys that a secondary receives. That is all data (DR) or the shared data (performance), minus what a
+filter excludes. It is defined on physical keys, so that a sealed node can apply it.
+"""
 
 from __future__ import annotations
 
@@ -19,27 +20,27 @@ from holdfast.storage.keyring import split_link
 from holdfast.storage.keys import KeyClass, successor
 
 FIRST_KEYS = {Mode.DR: KeyClass.LOCAL.value, Mode.PERFORMANCE: KeyClass.SHARED.value}
-"""Keys from here on are replicated. Of those before, the keyring alone is."""
+"""The first replicated key of each mode. Of the smaller keys, only the keyring is replicated."""
 
 _EVERYTHING = Filter()
 
 
 class Extent:
-    """See the module."""
+    """The set of keys that a mode and a filter select."""
 
     def __init__(self, mode: Mode = Mode.DR, chosen: Filter = _EVERYTHING) -> None:
         self.first = FIRST_KEYS[mode]
         self._parts = _parts(chosen)
         self._starts = [start for start, _ in self._parts]
         self.whole = mode is Mode.DR and len(self._parts) == 1
-        """Whether it is all data, so that what it amounts to is known without reading it."""
+        """Whether the extent is all data, whose checksum is known without a scan."""
         rules = (chosen.without, chosen.within)
         digest = hashlib.blake2b(msgspec.msgpack.encode(rules), digest_size=8).digest() if any(rules) else b""
         self.name = chosen.version or digest
-        """Another one for what other filters let through."""
+        """Identifies the extent. It changes when the filter selects different data."""
 
     def has(self, key: bytes) -> bool:
-        """Whether the secondary gets the record under a key."""
+        """Return whether the secondary receives this key."""
         return key >= self.first and (len(self._parts) == 1 or self._parts[bisect_right(self._starts, key) - 1][1])
 
     def excluded_ranges(self) -> tuple[KeyRange, ...]:
@@ -47,7 +48,7 @@ class Extent:
         return tuple((start, end) for (start, passes), (end, _) in pairwise(self._parts) if not passes)
 
     def records(self, state: StateMachine, after: bytes, until: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """The records of a state that it gets, between two keys: see `StateMachine.stored_after`."""
+        """Yield the extent's records between two keys, with the bounds of `StateMachine.stored_after`."""
         first, last = max(after, self.first) + b"\x00", None if until is None else until + b"\x00"
         for (start, passes), end in zip(self._parts, [*self._starts[1:], None], strict=True):
             start = max(start, first)
@@ -56,7 +57,7 @@ class Extent:
                 yield from state.stored_between(start, end)
 
     def of(self, change: Change, *, canary: bool = False) -> Change | None:
-        """The part of a change that it gets; None when there is none. canary: whether one is among that."""
+        """Return the part of a change that is in the extent, or None. canary: also include the canary."""
         puts = tuple(put for put in change.puts if self.has(put.key) or (canary and put.key == CANARY_KEY))
         if len(puts) < len(change.puts):
             keyring = next((put for put in change.puts if put.key == KEYRING_KEY), None)
@@ -70,25 +71,24 @@ class Extent:
 
 @lru_cache(maxsize=64)
 def extent_of(mode: Mode, chosen: Filter) -> Extent:
-    """The same one for the same rules, which every question of a secondary needs."""
+    """Return a cached Extent, because every request of a secondary needs one."""
     return Extent(mode, chosen)
 
 
 def _parts(chosen: Filter) -> list[tuple[bytes, bool]]:
-    """The key space in parts: where each begins, and whether the secondary gets it. What keys begin with stands in one
-    another or apart, so the innermost counts."""
+    """Partition the key space into (start key, included) pairs. Prefixes are nested or disjoint; the longest wins."""
     rules = dict.fromkeys(chosen.without, False) | dict.fromkeys(chosen.within, True)
     parts = {b"": True}
-    around: list[tuple[bytes | None, bool]] = [(None, True)]
+    enclosing: list[tuple[bytes | None, bool]] = [(None, True)]
 
     def leave(before: bytes | None) -> None:
-        while (end := around[-1][0]) is not None and (before is None or before >= end):
-            around.pop()
-            parts[end] = around[-1][1]
+        while (end := enclosing[-1][0]) is not None and (before is None or before >= end):
+            enclosing.pop()
+            parts[end] = enclosing[-1][1]
 
     for prefix in sorted(rules):
         leave(prefix)
-        around.append((successor(prefix), rules[prefix]))
+        enclosing.append((successor(prefix), rules[prefix]))
         parts[prefix] = rules[prefix]
     leave(None)
     return sorted(parts.items())

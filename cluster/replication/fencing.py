@@ -50,8 +50,8 @@ class Fence:
         count."""
         standing = self._standings.current
         known = () if standing is None else standing.own_replicas() or standing.secondaries
-        reports = (self._source.heard.get(one.id) for one in known)
-        safe_s = max((one.safe_s for one in reports if one is not None), default=float("-inf"))
+        reports = (self._source.heard.get(entry.id) for entry in known)
+        safe_s = max((entry.safe_s for entry in reports if entry is not None), default=float("-inf"))
         return self._runtime.monotonic() - safe_s
 
     def _check(self, lease_fraction: float) -> None:
@@ -80,4 +80,4 @@ class Fence:
 
 def _promotable(standing: ReplicationState) -> list[Secondary]:
     """Return the secondaries that can have this epoch's data. Those in `announce_to` are sent none."""
-    return [one for one in standing.secondaries if one.id not in standing.announce_to]
+    return [secondary for secondary in standing.secondaries if secondary.id not in standing.announce_to]

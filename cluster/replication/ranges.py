@@ -1,4 +1,4 @@
-"""Two states are compared by ranges of their keys: a digest for each, so that only what differs is sent."""
+"""Digests of key ranges, with which two states are compared so that only differing ranges are sent."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ import msgspec
 from holdfast.cluster.raft.entries import DIGEST_BYTES
 
 RANGE_RECORDS, RANGE_BYTES = 512, 256 * 1024
-"""How much one digest covers at most, less the last record."""
+"""The limits of one range. The last record may exceed the size limit."""
 
 _KEY = struct.Struct(">I")
 
 Stored = tuple[bytes, bytes]
-"""A key, and its record as it is stored."""
+"""A key and its stored record."""
 
 
 class Range(msgspec.Struct, frozen=True, array_like=True):
-    """The records up to a key, from the range before on."""
+    """The digest of the records after the previous range, up to and including `last`."""
 
     last: bytes
     digest: bytes
 
 
 def ranges(records: Iterable[Stored]) -> Iterator[tuple[Range, int]]:
-    """The records cut into ranges, with the bytes of each."""
+    """Split records into ranges, and yield each range with its size in bytes."""
     state, count, size, last = hashlib.blake2b(digest_size=DIGEST_BYTES), 0, 0, b""
     for key, stored in records:
         state.update(_KEY.pack(len(key)) + key + _KEY.pack(len(stored)) + stored)
@@ -40,7 +40,7 @@ def ranges(records: Iterable[Stored]) -> Iterator[tuple[Range, int]]:
 
 
 def digest_of(records: Iterable[Stored]) -> bytes:
-    """The digest that a range of these records has, however many they are."""
+    """Return the digest of these records as a single range."""
     state = hashlib.blake2b(digest_size=DIGEST_BYTES)
     for key, stored in records:
         state.update(_KEY.pack(len(key)) + key + _KEY.pack(len(stored)) + stored)

@@ -57,7 +57,7 @@ class Reapplier:
         request = wire.decode(payload, wire.Propose)
         extent, batch = self._source.check(request, caller), request.batch
         if extent.first != FIRST_KEY or batch.replicated is not None or not all(map(extent.has, batch.written)):
-            raise FailedPrecondition("this secondary may not write that")
+            raise FailedPrecondition("this secondary may not write these records: send the request to the primary")
         outcome = await self._propose(batch, timeout_s=COMMIT_S)
         if isinstance(outcome, Applied):
             return wire.encode(wire.Proposed(outcome.revision, applied=outcome.revision))

@@ -1,4 +1,4 @@
-"""How a secondary comes to have what its primary has: its leader asks, and commits through its own Raft."""
+"""The secondary's side of replication: its leader pulls changes from the primary and commits them through Raft."""
 
 from __future__ import annotations
 
@@ -42,14 +42,14 @@ from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of, wit
 from holdfast.storage.key_wrapping import can_open, split_link
 
 IDLE_S = 1.0
-"""How long to rest when there is nothing to do."""
+"""The pause when there is no work."""
 
 TROUBLE_S = 0.2
-"""How long to rest after a node of the primary failed."""
+"""The pause after a request to the primary failed."""
 
 PULL_BYTES = 1024 * 1024
 WAIT_MS = 1000
-"""How long a node of the primary waits for news before it answers that there are none."""
+"""The long-poll timeout of a pull."""
 
 COMMIT_S = 10.0
 
@@ -57,12 +57,12 @@ ROLL_BACK_AFTER_S = 10.0
 """How long a performance secondary waits for its primary during a copy before it rolls back and serves again."""
 
 KEPT_S = 30.0
-"""How old a bookmark may become while nothing but places in the log go by."""
+"""How often the bookmark is stored while the primary's log advances without changes."""
 
 _WENT_BACK = (
-    "the primary was recovered from a lost quorum, and its log no longer has the place up to which this secondary has"
-    " everything: it may lack writes that were acknowledged and are here. Nothing was changed. Promote this cluster to"
-    " keep them; to give them up, have it follow the primary anew with update-primary"
+    "the primary was recovered from a lost quorum, and its log no longer contains this secondary's position:"
+    " it may lack acknowledged writes that this secondary has. Nothing was changed. To keep those writes,"
+    " promote this cluster; to discard them, run update-primary here"
 )
 
 _KEYRING_UNREADABLE = (
@@ -74,14 +74,19 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class StateChanged(Exception):
-    """The standing or the bookmark changed: begin again with what is so."""
+    """The replication state or the bookmark changed concurrently, so the step must restart."""
 
 
 @dataclass
 class Progress:
-    """What a secondary's leader knows of the replication. state: waiting, copying, following or refused.
-    head: the newest entry of the primary that it heard of. current_s: when the question left whose answer brought
-    everything there was then. received: records. trouble: what went wrong last; empty once it works again."""
+    """Replication progress on a secondary's leader.
+
+    state: waiting, copying, following or refused.
+    head: the primary's latest known log index.
+    current_s: the send time of the last pull that left this cluster up to date.
+    received: the number of records received.
+    trouble: the last error; empty after recovery.
+    """
 
     state: str = "waiting"
     head: int = 0
@@ -95,7 +100,7 @@ class Progress:
 
 
 class Receiver:
-    """See the module. Steps are taken again and again on every node; only the leader of a secondary does anything."""
+    """Receives the feed and copies. It runs on every node, but is active only on the leader of a secondary."""
 
     def __init__(
         self,
@@ -114,16 +119,16 @@ class Receiver:
         self._woken: list[asyncio.Event] = []
         self._reached = 0
         self._advance = asyncio.Event()
-        self._seen = 0  # the revision of the bookmark that this node goes on from
+        self._seen = 0  # the bookmark revision that this node continues from
         self._stalled_since_s: float | None = None  # the first failure since the last commit
         self.progress = Progress()
         self.canary: Canary | None = None
-        """The latest one of the primary that this cluster has committed."""
+        """The primary's latest canary that this cluster has committed."""
 
-    # What a LeaderLoop asks for
+    # LeaderLoop interface
 
     async def step(self) -> float:
-        """Get on. Returns how long to rest."""
+        """Copy from or follow the primary. Return the time until the next step."""
         standing = self._standings.following
         if standing is None or standing.promoting or standing.primary is None or not self._leads:
             await self._leave()
@@ -149,7 +154,7 @@ class Receiver:
         return 0.0
 
     def rest(self) -> Callable[[float], Awaitable[None]]:
-        """How one loop rests: for some seconds, or until `wake`, which it also notices if it comes during a step."""
+        """Return a sleep function for one loop. `wake` interrupts the sleep, even if it was called during the step."""
         woken = asyncio.Event()
         self._woken.append(woken)
 
@@ -164,41 +169,41 @@ class Receiver:
         return rest
 
     def wake(self) -> None:
-        """The standing or the leader changed."""
+        """Wake the loops after a change of the replication state or the leader."""
         for woken in self._woken:
             woken.set()
 
     async def stop(self) -> None:
-        """End all sessions."""
+        """Close the connections to the primary."""
         await self._leave()
 
     # State
 
     @property
     def bookmark(self) -> Bookmark | None:
-        """How far this cluster has come; None where it never had a primary. Raises Corruption."""
+        """This cluster's position in the primary's log; None if it never had a primary. Raises Corruption."""
         record = self._raft.state.get(BOOKMARK_KEY)
         return None if record is None else decode(record.value, Bookmark)
 
     @property
     def current(self) -> Bookmark | None:
-        """The bookmark if it is about the state that there is. A restore on this side leaves it as it was."""
-        found = self.bookmark
-        return found if found is not None and found.restored_at == self._raft.state.restored_at else None
+        """The bookmark, or None if a restore of this cluster has invalidated it."""
+        bookmark = self.bookmark
+        return bookmark if bookmark is not None and bookmark.restored_at == self._raft.state.restored_at else None
 
     @property
     def state(self) -> StateMachine:
-        """What this node has applied."""
+        """This node's state machine."""
         return self._raft.state
 
     @property
     def primary(self) -> RemotePrimary | None:
-        """The way to the primary, while this node uses one."""
+        """The client for the primary, while this node is receiving."""
         return self._primary
 
     @property
     def lag_s(self) -> float:
-        """How old the primary's state is that this cluster has at least."""
+        """An upper bound of the replication lag."""
         return max(0.0, self._runtime.monotonic() - self.progress.current_s)
 
     @property
@@ -220,10 +225,10 @@ class Receiver:
         return self._primary
 
     async def _leave(self) -> None:
-        left, self._primary = self._primary, None
-        if left is not None:
+        primary, self._primary = self._primary, None
+        if primary is not None:
             self.progress = Progress()
-            await left.close()
+            await primary.close()
 
     # The copy
 
@@ -267,17 +272,17 @@ class Receiver:
     # The feed
 
     async def _follow(self, primary: RemotePrimary, bookmark: Bookmark, name: str) -> None:
-        """Commit what the primary did, while the next part of it is on its way."""
-        asked_s = self._runtime.monotonic()
-        written_s = asked_s
-        coming = asyncio.ensure_future(self._pull(primary, bookmark, name))
+        """Commit the feed, prefetching the next part during each commit."""
+        requested_s = self._runtime.monotonic()
+        written_s = requested_s
+        prefetch = asyncio.ensure_future(self._pull(primary, bookmark, name))
         try:
             while True:
-                pulled = await coming
+                pulled = await prefetch
                 standing = self._standings.following
                 follows = standing is not None and standing.primary is not None and not standing.promoting
                 if self._raft.state.revision(BOOKMARK_KEY) != self._seen or not follows:
-                    raise StateChanged  # by a restore, by another leader, or by who wants no primary any more
+                    raise StateChanged  # a restore, another leader, or an operator who detached the primary
                 now_s = self._runtime.monotonic()
                 if pulled.unknown and pulled.at.lineage != bookmark.lineage:
                     raise PrimaryError(primary.node, FailedPrecondition(_WENT_BACK))
@@ -306,16 +311,16 @@ class Receiver:
                 )
                 if moved.whole and moved.unsettled is not None:
                     moved = replace(moved, unsettled=None)
-                if moved.whole and moved.requests_since_ms is None:  # those of before came with the copy, without ids
+                if moved.whole and moved.requests_since_ms is None:  # earlier writes were copied without IDs
                     moved = replace(moved, requests_since_ms=self._raft.cluster_time_ms)
                 settled = moved.requests_since_ms != bookmark.requests_since_ms
                 raised = pulled.at.feature_level > self._raft.state.feature_level
-                news = bool(pulled.changes) or now_s - written_s > KEPT_S or settled or raised
-                next_asked_s = now_s
+                must_commit = bool(pulled.changes) or now_s - written_s > KEPT_S or settled or raised
+                next_requested_s = now_s
                 if pulled.leads and len(primary.nodes) > 1:
-                    primary.turn()  # the leader has enough to do; whoever comes next stays if it does not lead
-                coming = asyncio.ensure_future(self._pull(primary, moved, name))
-                if news:
+                    primary.turn()  # move the load off the primary's leader
+                prefetch = asyncio.ensure_future(self._pull(primary, moved, name))
+                if must_commit:
                     await self.commit(pulled.changes, pulled.at, moved)
                     written_s = now_s
                     if moved.whole and not bookmark.whole:
@@ -326,17 +331,17 @@ class Receiver:
                 if pulled.total:
                     await self._check(pulled, moved)
                 if pulled.at.index >= pulled.head:
-                    progress.current_s = asked_s
-                bookmark, asked_s = moved, next_asked_s
+                    progress.current_s = requested_s
+                bookmark, requested_s = moved, next_requested_s
         finally:
-            coming.cancel()
-            await asyncio.gather(coming, return_exceptions=True)  # what it met does not matter any more
+            prefetch.cancel()
+            await asyncio.gather(prefetch, return_exceptions=True)  # its error no longer matters
 
     def _look_for_canary(self, changes: Iterable[Change]) -> None:
-        """It is here: have the primary informed at once."""
-        found = [put.value for change in changes for put in change.puts if put.key == CANARY_KEY]
-        if found:
-            self.canary = msgspec.msgpack.decode(found[-1], type=Canary)
+        """If the changes contain a canary, report it to the primary immediately."""
+        canaries = [put.value for change in changes for put in change.puts if put.key == CANARY_KEY]
+        if canaries:
+            self.canary = msgspec.msgpack.decode(canaries[-1], type=Canary)
             self.wake()
 
     def _advanced(self, revision: int) -> None:
@@ -346,12 +351,12 @@ class Receiver:
             self._advance = asyncio.Event()
 
     async def reached(self, revision: int) -> None:
-        """Wait until this node has everything of the primary up to a revision."""
+        """Wait until this node has applied the primary's writes up to a revision."""
         while self._reached < revision:
             await self._advance.wait()
 
     async def _pull(self, primary: RemotePrimary, bookmark: Bookmark, name: str) -> wire.Pulled:
-        question = wire.Pull(
+        request = wire.Pull(
             secondary=name,
             epoch=bookmark.epoch,
             index=bookmark.index,
@@ -360,10 +365,10 @@ class Receiver:
             wait_ms=WAIT_MS,
             extent=bookmark.extent,
         )
-        return await primary.ask(wire.PULL, question, wire.Pulled, wait_s=WAIT_MS / 1000)
+        return await primary.ask(wire.PULL, request, wire.Pulled, wait_s=WAIT_MS / 1000)
 
     async def _check(self, pulled: wire.Pulled, bookmark: Bookmark) -> None:
-        """Compare what all records amount to here and there. Where that differs, begin a copy."""
+        """Compare the checksum of all records with the primary's, and start a copy if they differ."""
         if not bookmark.whole:
             return
         if self._total.now() == pulled.total:
@@ -372,25 +377,23 @@ class Receiver:
         _log.error(
             "replication_state_differs",
             index=pulled.at.index,
-            message="the records of this cluster are not those of its primary: they are compared, and what differs is "
-            "sent again",
+            message="this cluster's records differ from its primary's: the differing ranges will be copied again",
         )
         self.progress.repaired += 1
         await self.commit((), pulled.at, replace(bookmark, digest=b""))
         raise StateChanged
 
-    # Both
+    # Shared by the copy and the feed
 
     async def commit(self, changes: Iterable[Change], place: wire.LogPosition, bookmark: Bookmark) -> None:
-        """Have this cluster do what the primary did, if nobody else went on meanwhile. Raises Overtaken, and what
-        `propose` raises."""
+        """Commit the primary's changes with a new bookmark. Raises StateChanged and the errors of `propose`."""
         await self._follow_feature_level(FeatureLevel(place.feature_level), may_lower=bookmark.copying)
         self._stalled_since_s = None
         keyring, changes = self._raft.state.get(KEYRING_KEY), tuple(changes)
         self._check_keyring(changes)
         link = b"" if keyring is None else split_link(keyring.value)[0]
         changes = tuple(_linked(change, link) for change in changes) if link else changes
-        if bookmark.usable and not bookmark.whole:  # going back undoes this, and a request that is sent again counts
+        if bookmark.usable and not bookmark.whole:  # a rollback would undo these, so retries must run again
             changes = tuple(replace(change, request=None) for change in changes)
             for puts in undo.undo_records(self._raft.state, changes):
                 await self._propose(Batch(puts=tuple(puts)))
@@ -412,7 +415,7 @@ class Receiver:
         _log.info("feature_level_followed", feature_level=int(level))
 
     def _check_keyring(self, changes: Iterable[Change]) -> None:
-        """Raise PrimaryTrouble if the changes would leave this cluster with a keyring that it cannot open."""
+        """Raise PrimaryError if the changes would leave this cluster with a keyring that it cannot open."""
         incoming = [put.value for change in changes for put in change.puts if put.key == KEYRING_KEY]
         if not incoming:
             return
@@ -422,7 +425,7 @@ class Receiver:
             raise PrimaryError(node, FailedPrecondition(_KEYRING_UNREADABLE))
 
     async def _propose(self, batch: Batch) -> int:
-        """Have a batch applied if the standing and the bookmark are those that this node has seen."""
+        """Commit a batch and return its revision. Raise StateChanged if the state or the bookmark changed."""
         if batch.replicated is not None:
             batch = await self._retain_keyrings(batch, batch.replicated.changes)
         standing = self._standings.following
@@ -447,13 +450,13 @@ class Receiver:
         return replace(batch, puts=(*batch.puts, MARKER), preconditions=(*batch.preconditions, retained))
 
     async def _forget_replaced(self) -> None:
-        """The state is of one moment: nobody goes back to what a copy has replaced."""
+        """Delete the undo data, which a consistent state no longer needs."""
         while names := undo.names(self._raft.state):
             await self._propose(Batch(deletes=tuple(names)))
 
 
 def _linked(change: Change, link: bytes) -> Change:
-    """A change with the keyring as this cluster stores it."""
+    """Return the change with this cluster's link prepended to the keyring."""
     if all(put.key != KEYRING_KEY for put in change.puts):
         return change
     puts = tuple(Put(put.key, link + put.value) if put.key == KEYRING_KEY else put for put in change.puts)

@@ -1,6 +1,6 @@
-"""What is stored of replication, in the clear, since sealed nodes send and receive. Nothing in it is secret.
+"""The stored replication records. They contain no secrets and are not encrypted, because sealed nodes replicate too.
 
-record = format (1 byte, 1) msgpack of Standing or Bookmark
+record = format (1 byte, 1), then msgpack of ReplicationState or Bookmark
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from holdfast.storage.decoding import decode_after_format, encode_after_format
 from holdfast.storage.keys import cluster_key
 
 STANDING_KEY = cluster_key("replication/dr")
-"""Where the Standing is; nothing in a cluster that does not replicate."""
+"""The key of the ReplicationState; absent in a cluster without replication."""
 
 BOOKMARK_KEY = cluster_key("replication/at")
-"""Where a secondary's Bookmark is."""
+"""The key of a secondary's Bookmark."""
 
 CANARY_KEY = cluster_key("replication/c")
-"""Where the latest Canary is, in msgpack. It is sent although it is one of the cluster's own records."""
+"""The key of the latest Canary, in msgpack. It is replicated although it is one of the cluster's own records."""
 
 
 KeyRange = tuple[bytes, bytes]
@@ -29,15 +29,18 @@ KeyRange = tuple[bytes, bytes]
 
 
 class Role(enum.Enum):
-    """What a cluster is to others."""
+    """A cluster's replication role."""
 
     PRIMARY = "primary"
     SECONDARY = "secondary"
 
 
 class Mode(enum.Enum):
-    """What a secondary is for. DR: it has everything and serves nothing until it is promoted. PERFORMANCE: it has what
-    clusters share, and serves it under tokens and leases of its own."""
+    """The kind of replication.
+
+    DR: the secondary has all data, and serves no requests until it is promoted.
+    PERFORMANCE: the secondary has the shared data, and serves it with its own tokens and leases.
+    """
 
     DR = "dr"
     PERFORMANCE = "performance"
@@ -58,8 +61,12 @@ class Promotion(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Epoch(msgspec.Struct, frozen=True, array_like=True):
-    """The time of one primary. id: random, so that two promotions are told apart. after: the revision up to which it
-    had everything of the epoch before. promotion: None in the first epoch, and after 0.2.0 has stored the epoch."""
+    """The tenure of one primary.
+
+    id: random, to distinguish concurrent promotions.
+    after: the last revision of the previous epoch that the new primary had.
+    promotion: None in the first epoch, and after 0.2.0 has stored the epoch.
+    """
 
     number: int
     id: str
@@ -68,8 +75,13 @@ class Epoch(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True):
-    """Another cluster. authority: the CA of its nodes, PEM. nodes: their ids and cluster addresses. public_key: what
-    the keyring's wrapping key is encrypted to after a root key rotation; empty until the cluster has stored it."""
+    """The identity and addresses of a cluster.
+
+    authority: the PEM CA certificate of its nodes.
+    nodes: cluster addresses by node ID.
+    public_key: the key that the keyring's wrapping key is encrypted to after a root key rotation; empty until the
+        cluster has stored it.
+    """
 
     cluster_id: str
     name: str
@@ -79,14 +91,15 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
-    """What a secondary gets, by what the keys of records begin with.
+    """A secondary's paths filter, as rules about key prefixes.
 
-    named: of the mounts and namespaces that people named. allow: whether these are all that it gets, or all that it
-    does not. without, within: what follows from that: what it does not get, and what of that it gets all the same; of
-    all that fit a key the longest counts.
+    named: the prefixes of the mounts and namespaces that the operator listed.
+    allow: whether `named` is an allowlist or a denylist.
+    without, within: the derived excluded and included prefixes. The longest match wins.
     paths: the denied paths, which also apply to mounts and namespaces that are created there later.
     version: changes when the secondary has to compare its data; if empty, it has to after every change of the rules.
-    base, added: the name of the extent before this version, and the prefixes that were not sent then and are now."""
+    base, added: the name of the extent before this version, and the prefixes that this version adds.
+    """
 
     allow: bool = False
     named: tuple[bytes, ...] = ()
@@ -104,8 +117,11 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Secondary(msgspec.Struct, frozen=True, kw_only=True):
-    """A secondary as its primary knows it. since_ms: when it joined, in Unix milliseconds. heirs: its own secondaries
-    for disaster recovery, of which one may take its place."""
+    """A primary's record of a secondary.
+
+    since_ms: when it joined, in Unix milliseconds.
+    heirs: its own DR secondaries, one of which may replace it.
+    """
 
     id: str
     site: Site
@@ -116,10 +132,14 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True):
-    """A secondary token that was not used yet. secret_hash: its SHA-256. expires_ms: Unix time in milliseconds.
-    public_key: the only key that may use it; empty for any.
+    """An unused secondary token.
 
-    An expired invitation is kept while it has a filter, which then applies to the next token for its id."""
+    secret_hash: the SHA-256 of its secret.
+    expires_ms: Unix milliseconds.
+    public_key: the only key that may redeem it; empty for any.
+
+    An expired invitation is kept while it has a filter, which then applies to the next token for its ID.
+    """
 
     id: str
     secret_hash: bytes
@@ -135,15 +155,14 @@ _Filtered = TypeVar("_Filtered", Secondary, Invitation)
 def reserve_filters(holders: Iterable[Secondary | Invitation]) -> tuple[Invitation, ...]:
     """Return invitations that cannot be used, and only preserve the holders' filters for their ids."""
     return tuple(
-        Invitation(id=one.id, secret_hash=b"", expires_ms=0, mode=one.mode, filter=one.filter)
-        for one in holders
-        if one.filter.active
+        Invitation(id=holder.id, secret_hash=b"", expires_ms=0, mode=holder.mode, filter=holder.filter)
+        for holder in holders
+        if holder.filter.active
     )
 
 
 class Superseded(msgspec.Struct, frozen=True, kw_only=True):
-    """Another cluster was promoted: this one has yet to put away what it has after a revision, before it follows
-    `site`."""
+    """Records that `site` was promoted. This cluster must retain its changes after revision `after`, then follow it."""
 
     site: Site
     secondary_id: str
@@ -153,24 +172,24 @@ class Superseded(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
-    """What the cluster is to others.
+    """A cluster's replication role and its relations to other clusters.
 
-    epochs: the latest last, which is the current one.
-    secondaries, invitations: of a primary. A secondary stores the reserved filters of its primary as invitations.
-    primary: of a secondary; None while it waits to be given one.
-    secondary_id: the name that its primary has for it.
-    mode: of a secondary.
-    announce_to: of a primary: the ids of the secondaries that have not heard yet that it was promoted.
-    siblings: of a secondary: the others of its primary, which are its own once it is promoted.
-    stop_writes_after_s: after how long without a secondary the primary takes no writes; 0 for never. A secondary keeps
-        what its primary said, and applies it when it is promoted.
-    awaiting_secondary: of a primary: no secondary has caught up since the promotion, so writes do not require one.
-    superseded: see there.
-    promoting: of a secondary: it goes back to the state before a copy, and is a primary then.
-    requests_since_ms: from which cluster time on it knows all requests that took effect; 0: since ever. An earlier one
-        that is sent again may have taken effect already, or may have been undone.
-    upstream: how a performance secondary that has secondaries of its own follows its primary. It is a primary to those,
-        and they keep this for the day on which one of them is promoted.
+    epochs: the history; the last epoch is the current one.
+    secondaries, invitations: on a primary. A secondary stores its primary's reserved filters as invitations.
+    primary: on a secondary; None while it has no primary.
+    secondary_id: this cluster's ID at its primary.
+    mode: on a secondary.
+    announce_to: on a primary, the IDs of the secondaries that do not yet know of its promotion.
+    siblings: on a secondary, its primary's other secondaries, which become its own in a promotion.
+    stop_writes_after_s: the fencing limit; 0 disables fencing. A secondary stores its primary's limit, and applies it
+        when it is promoted.
+    awaiting_secondary: on a primary, no secondary has caught up since the promotion, so writes do not require one.
+    superseded: set from the announcement of another cluster's promotion until this cluster follows it.
+    promoting: on a secondary, a promotion has started and may still be rolling back a copy.
+    requests_since_ms: the cluster time since which the request records are complete; 0 for always. A retry of an
+        earlier request may already have taken effect, or may have been undone.
+    upstream: the secondary state of a performance secondary that is also a primary to DR secondaries. Those store it
+        too, for their promotion.
     """
 
     role: Role
@@ -191,11 +210,11 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def following(self) -> ReplicationState | None:
-        """The part by which it is a secondary at present; None where it is none."""
+        """The state in which this cluster is a secondary, or None if it is not one."""
         return self if self.role is Role.SECONDARY else self.upstream
 
     def part(self, mode: Mode) -> ReplicationState | None:
-        """What is about secondaries of a kind; None where there is nothing."""
+        """Return the state that applies to a replication mode, or None."""
         if self.role is Role.SECONDARY:
             return self if self.mode is mode else None
         return self.upstream if self.upstream is not None and mode is Mode.PERFORMANCE else self
@@ -209,7 +228,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         """The clusters that may call this one: its primary, its secondaries, its siblings, and their heirs."""
         following = self.following
         others = () if following is None else following.siblings
-        sites = [site for one in (*self.secondaries, *others) for site in (one.site, *one.heirs)]
+        sites = [site for secondary in (*self.secondaries, *others) for site in (secondary.site, *secondary.heirs)]
         if following is not None and following.primary is not None:
             sites.append(following.primary)
         if following is not None and following.superseded is not None:
@@ -227,28 +246,33 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, secondaries=tuple(secondaries), invitations=tuple(invitations))
 
     def own_replicas(self) -> tuple[Secondary, ...]:
-        """The secondaries that have everything of this cluster."""
-        return tuple(one for one in self.secondaries if one.mode is Mode.DR)
+        """Return this cluster's DR secondaries."""
+        return tuple(secondary for secondary in self.secondaries if secondary.mode is Mode.DR)
 
     def with_following(self, part: ReplicationState) -> ReplicationState:
-        """The same with another such part."""
+        """Return a copy with `following` replaced."""
         return part if self.role is Role.SECONDARY else msgspec.structs.replace(self, upstream=part)
 
     @property
     def epoch(self) -> Epoch:
-        """The current one."""
+        """The current epoch."""
         return self.epochs[-1]
 
     @property
     def feeds(self) -> bool:
-        """Whether secondaries get this cluster's state: that of a primary, and of one that was demoted and follows
-        nobody yet, so that they get the last of its writes."""
+        """Whether this cluster sends data to secondaries. A demoted primary does until it follows another cluster, so
+        that they receive its last writes.
+        """
         return self.role is Role.PRIMARY or (self.primary is None and self.superseded is None)
 
 
 class ConsistentPoint(msgspec.Struct, frozen=True, kw_only=True):
-    """A state of one moment: everything up to a revision of an epoch; of none after a restore on this side. behind:
-    whether a copy has gone on from there, and is to be undone. requests_since_ms: see Bookmark."""
+    """A consistent state: all writes up to a revision of an epoch.
+
+    epoch: empty after a restore of this cluster.
+    behind: whether an unfinished copy must be rolled back to reach this state.
+    requests_since_ms: as in Bookmark.
+    """
 
     epoch: str
     revision: int
@@ -258,20 +282,21 @@ class ConsistentPoint(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
-    """How far a secondary has come in its primary's log.
+    """A secondary's position in its primary's log.
 
-    epoch: the id of the primary's.
-    index, digest: of the last entry that it has everything of; no digest when it has to copy.
-    revision: the primary's there.
-    restored_at: the secondary's own, see ConsensusStatus: a restore on this side makes the bookmark worthless.
-    whole_at: the index from which on the state is of one moment again.
-    lineage: of the primary, see `raft/lineage.py`.
-    copying: whether a copy is under way.
-    usable: whether the state was of one moment once. Until it is so again, what is replaced is kept (`undo.py`).
-    back: the epoch, the revision and `restored_at` of the state that one can go back to until then.
-    extent: see Pulled.
-    unsettled: while the state is not whole, the only key ranges that are affected; None if all may be.
-    requests_since_ms: see ReplicationState; None: this was not settled yet. back_requests_since_ms: the same of `back`.
+    epoch: the ID of the primary's epoch.
+    index, digest: of the last fully applied entry. An empty digest means that a copy is needed.
+    revision: the primary's revision at that entry.
+    restored_at: the secondary's, as in ConsensusStatus. A restore of the secondary invalidates the bookmark.
+    whole_at: the index from which the state is consistent again.
+    lineage: the primary's; see `raft/lineage.py`.
+    copying: whether a copy is in progress.
+    usable: whether the state has ever been consistent. If so, a copy keeps undo data (`undo.py`).
+    back: the epoch, revision and `restored_at` of the state that a rollback restores.
+    extent: as in Pulled.
+    unsettled: while the state is inconsistent, the only affected key ranges; None if all may be.
+    requests_since_ms: as in ReplicationState; None if not yet determined.
+    back_requests_since_ms: the same for `back`.
     """
 
     epoch: str
@@ -292,11 +317,11 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def whole(self) -> bool:
-        """Whether the state is of one moment."""
+        """Whether the state is consistent."""
         return self.usable and not self.copying and self.index >= self.whole_at
 
     def held(self, restored_at: int) -> ConsistentPoint:
-        """What this secondary has, or can go back to. restored_at: of its state, see ConsensusStatus."""
+        """Return the consistent state that this secondary has or can roll back to. restored_at: its current value."""
         if self.restored_at != restored_at:
             return ConsistentPoint(epoch="", revision=0, restored_at=restored_at)
         if self.whole:
@@ -312,7 +337,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Canary(msgspec.Struct, frozen=True, array_like=True):
-    """epoch: of the primary. leader: random, for the time in which one node leads. number: from 1 on."""
+    """A canary write. epoch: the primary's. leader: a random ID of the leadership period. number: starts at 1."""
 
     epoch: str
     leader: str
@@ -326,5 +351,5 @@ encode = encode_after_format
 
 
 def decode(stored: bytes, form: type[R]) -> R:
-    """A stored record. Raises Corruption."""
-    return decode_after_format(stored, form, "a record of the replication")
+    """Decode a stored record. Raises Corruption."""
+    return decode_after_format(stored, form, "a replication record")

@@ -1,4 +1,4 @@
-"""The nodes of the primary, as a secondary's leader asks them: one at a time, another one when that fails."""
+"""A secondary's client for its primary. It uses one node at a time, and fails over to the next."""
 
 from __future__ import annotations
 
@@ -16,14 +16,16 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 M = TypeVar("M", bound=msgspec.Struct)
 
 ANSWER_S = 20.0
-"""How long a node may take to answer, beside the time that it is to wait for news."""
+"""The response timeout, in addition to the long-poll time."""
 
 
 class PrimaryError(Exception):
-    """A node of the primary did not answer, or refused. What it raised is no error of this node, a Fatal least of all.
+    """A node of the primary was unreachable or returned an error. The error is wrapped so that it is never mistaken for
+    a local one, especially a Fatal.
 
-    refused: by the primary itself, so that no other node would say anything else.
-    may_have_arrived: whether the question did."""
+    refused: the primary rejected the request, so another node would too.
+    may_have_arrived: whether the node may have received the request.
+    """
 
     def __init__(self, node_id: str, error: HoldfastError) -> None:
         super().__init__(f"{node_id}: {error.message}")
@@ -33,7 +35,7 @@ class PrimaryError(Exception):
 
 
 class RemotePrimary:
-    """See the module. To be closed."""
+    """Connections to the nodes of another cluster. Call `close` after use."""
 
     def __init__(self, network: OtherClusters, site: Site, rng: random.Random) -> None:
         self.site = site
@@ -41,30 +43,30 @@ class RemotePrimary:
         self._order = list(self._cluster.nodes)
         rng.shuffle(self._order)
         self.leader = self._order[0]
-        """The node that led when somebody last asked for that."""
+        """The last known leader."""
         self.received_bytes = 0
 
     @property
     def nodes(self) -> Sequence[str]:
-        """All of them."""
+        """The IDs of all nodes."""
         return self._cluster.nodes
 
     @property
     def node(self) -> str:
-        """The one that is asked."""
+        """The node that currently receives the requests."""
         return self._order[0]
 
     @property
     def leader_first(self) -> Sequence[str]:
-        """All of them, the one that probably leads before the others."""
+        """The IDs of all nodes, starting with the last known leader."""
         return sorted(self._order, key=lambda node: node != self.leader)
 
     def turn(self) -> None:
-        """Ask the next one from now on."""
+        """Switch to the next node."""
         self._order.append(self._order.pop(0))
 
     async def ask(self, name: str, question: msgspec.Struct, form: type[M], *, wait_s: float = 0.0) -> M:
-        """What the node answers that is asked at present. Raises PrimaryTrouble, and asks another one then."""
+        """Send a request to the current node. On failure, switch to the next node and raise PrimaryError."""
         node = self.node
         try:
             return await self.ask_node(node, name, question, form, timeout_s=ANSWER_S + wait_s)
@@ -74,14 +76,14 @@ class RemotePrimary:
             raise
 
     async def ask_node(self, node: str, name: str, question: msgspec.Struct, form: type[M], *, timeout_s: float) -> M:
-        """What a certain node answers. Raises PrimaryTrouble."""
+        """Send a request to a specific node. Raises PrimaryError."""
         try:
-            answer = await self._cluster.call(node, name, wire.encode(question), timeout_s=timeout_s)
-            self.received_bytes += len(answer)
-            return wire.decode(answer, form)
+            response = await self._cluster.call(node, name, wire.encode(question), timeout_s=timeout_s)
+            self.received_bytes += len(response)
+            return wire.decode(response, form)
         except HoldfastError as error:
             raise PrimaryError(node, error) from None
 
     async def close(self) -> None:
-        """End all sessions."""
+        """Close all connections."""
         await self._cluster.close()

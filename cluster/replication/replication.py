@@ -1,4 +1,4 @@
-"""A node's part in the replication between clusters: its parts, and what follows when the standing changes."""
+"""Assembles a node's replication components, and reacts to changes of the replication state."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from holdfast.proto.errors import FailedPrecondition, NotLeader, Sealed, Unavail
 from holdfast.storage.batch import Batch
 
 ANNOUNCED_EVERY_S = 2.0
-"""How often a promoted cluster looks for its old primary."""
+"""How often a promoted cluster tries to contact its old primary."""
 
 ANSWER_S = 10.0
 
@@ -43,11 +43,11 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class Replication:
-    """See the module.
+    """The replication components of one node.
 
-    authority: the CA of this cluster's nodes, PEM.
-    on_change: called after each change of the standing.
-    on_failure: see LeaderLoop.
+    authority: the PEM CA certificate of this cluster's nodes.
+    on_change: called after each change of the replication state.
+    on_failure: passed to LeaderLoop.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class Replication:
         self._authority = authority
         self._on_change = on_change
         self._runtime = runtime
-        self._apart: dict[str, str] = {}  # what clusters answered last that were promoted apart from this one
+        self._apart: dict[str, str] = {}  # the last error from each independently promoted cluster
         self.standings = ReplicationStateTracker(raft, self._changed)
         self.total = ReplicatedTotal(raft)
         self.canaries = Canaries(raft, self.standings, runtime)
@@ -96,10 +96,10 @@ class Replication:
         self.amend_filters: Callable[[Batch, str], Awaitable[tuple[Batch, Mapping[str, Filter]]]] | None = None
         """Enforces and adapts the paths filters for a batch from a secondary with this id. Needs the keys."""
         self.shared_writes = SharedWrites(raft, self.receiver, self.standings)
-        """What proposes the writes of a performance secondary."""
+        """Proposes the writes of a performance secondary."""
 
     def start(self) -> None:
-        """Take part. When consensus has started. Raises Corruption."""
+        """Start replication, after consensus has started. Raises Corruption."""
         self._raft.on_replaced(lambda _keys: self._replaced())
         self._raft.on_role_change(lambda _status: self.receiver.wake())
         self.total.start()
@@ -108,19 +108,19 @@ class Replication:
             loop.start()
 
     async def stop(self) -> None:
-        """End. May be called without `start`."""
+        """Stop replication. May be called without `start`."""
         for loop in self._loops:
             await loop.stop()
         await self.reporter.stop()
         await self.receiver.stop()
 
-    # What the rest of the node asks
+    # Interface to the rest of the node
 
     def site(self) -> Site:
-        """This cluster, as others are to know it. Raises Uninitialized."""
+        """Return this cluster's description for other clusters. Raises Uninitialized."""
         seal = self._raft.state.get(SEAL_KEY)
         if seal is None:
-            raise Uninitialized("the cluster has no keys yet: run `holdfast operator init`")
+            raise Uninitialized("the cluster is not initialized: run `holdfast operator init`")
         config = decode_config(seal.value)
         members = [peer.member for peer in self._raft.status().peers]
         public_key = self._raft.state.get(PUBLIC_KEY)
@@ -149,13 +149,13 @@ class Replication:
         return await proposer.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
 
     def refuse(self) -> None:
-        """Raise what a secondary answers to every request."""
+        """Raise the error with which a DR secondary rejects requests."""
         raise Unavailable(
-            "this cluster is a secondary for disaster recovery and serves nothing until it is promoted: ask the primary"
+            "this cluster is a DR secondary and serves nothing until it is promoted: send the request to the primary"
         )
 
     def check_whole(self) -> None:
-        """Raise what keeps a performance secondary from serving: that a copy is under way."""
+        """Raise Unavailable on a secondary during a copy."""
         if not self.standings.whole:
             self.transitions.check_whole()
 
@@ -170,8 +170,9 @@ class Replication:
             raise Unavailable("a change of the paths filter is being applied to this mount or namespace: retry shortly")
 
     def check(self, batch: Batch) -> None:
-        """Raise what keeps a batch of this node from being proposed: a secondary's state is its primary's, but for the
-        cluster's own records; and a primary may have been told to take no writes without a secondary."""
+        """Raise Unavailable if this cluster may not propose the batch, because it is a secondary or a fenced primary.
+        Writes of the cluster's own records are always allowed.
+        """
         standing = self.standings.current
         if standing is None or all(key < FIRST_KEY and key != KEYRING_KEY for key in batch.written):
             return
@@ -180,22 +181,23 @@ class Replication:
         if not self.standings.whole and max(batch.written) >= FIRST_KEYS[Mode.PERFORMANCE]:
             self.check_whole()  # a rollback of the copy would undo the write here
         if self.standings.secondary and KEYRING_KEY in batch.written:
-            raise Unavailable("the key of the data is replaced at the primary")
+            raise Unavailable("a secondary cannot rotate the data key: rotate it at the primary")
         self.fence.check_writes()
 
     def check_retry(self, age_ms: int) -> None:
-        """Raise FailedPrecondition for a request that was sent first so long ago, if this cluster may not know whether
-        it took effect. Of the leader, where writes are decided on."""
+        """On the leader: raise FailedPrecondition if a retried request is older than this cluster's request records, so
+        that its outcome is unknown.
+        """
         standing, now_ms = self.standings.current, self._raft.cluster_time_ms
         parts = () if standing is None else (standing, standing.upstream)
         since_ms = max((part.requests_since_ms for part in parts if part is not None), default=0)
         if now_ms and now_ms - age_ms < since_ms:
             raise FailedPrecondition(
-                "the first attempt was at another cluster, before this one had all of its writes, so whether it took"
-                " effect is not known here: look whether it did, then send it under a new request id"
+                "the first attempt predates this cluster's copy of the data, so its outcome is unknown here:"
+                " check whether it took effect, then send it with a new request ID"
             )
 
-    # What follows from changes
+    # State changes
 
     def _changed(self, before: ReplicationState | None, after: ReplicationState | None) -> None:
         feeds = after is not None and after.feeds
@@ -210,7 +212,7 @@ class Replication:
         self._on_change()
 
     def _trust(self, standing: ReplicationState | None) -> None:
-        """Let the nodes of the other clusters call that this one knows."""
+        """Trust the CAs of all known clusters."""
         sites = [] if standing is None else standing.known_sites()
         try:
             self._network.trust("\n".join(dict.fromkeys(site.authority for site in sites)))
@@ -218,7 +220,7 @@ class Replication:
             _log.error("replication_authority_unusable", message=str(error))
 
     def _replaced(self) -> None:
-        """A restore or a member's snapshot."""
+        """Reset after a restore or a Raft snapshot has replaced the state."""
         self.total.begin()
         self.standings.refresh()
         if self.standings.current is not None and self.standings.current.feeds:
@@ -226,7 +228,7 @@ class Replication:
         self.receiver.wake()
 
     async def _reported(self, reported: wire.Reported) -> None:
-        """A secondary's leader heard from its primary."""
+        """Handle the primary's response to a report."""
         await self.transitions.primary_says(reported)
         self._siblings_reached = reported.replicated  # only now, because `primary_says` may retain journaled deletions
 
@@ -242,7 +244,7 @@ class Replication:
     # Epochs
 
     async def _settle(self) -> float:
-        """What a leader has to do after a promotion, on either side, and when a secondary moved."""
+        """On the leader: finish and announce promotions, and store what secondaries have reported."""
         standing = self.standings.current
         if standing is None or not self._raft.reign():
             return ANNOUNCED_EVERY_S
@@ -264,40 +266,40 @@ class Replication:
         return ANNOUNCED_EVERY_S
 
     async def _announce(self, standing: ReplicationState, name: str) -> bool:
-        """Inform the old primary, or another secondary of that. Returns whether it knows."""
-        told = next((one for one in standing.secondaries if one.id == name), None)
-        if told is None:
-            return True  # it has come back by a token of its own
+        """Announce the promotion to the old primary or one of its secondaries. Return whether it was received."""
+        target = next((entry for entry in standing.secondaries if entry.id == name), None)
+        if target is None:
+            return True  # it has rejoined with a new token
         heard = self.source.heard.get(name)
-        if heard is not None and any(one.id == standing.epoch.id for one in heard.report.epochs):
+        if heard is not None and any(entry.id == standing.epoch.id for entry in heard.report.epochs):
             return True
         history = epochs.for_announcement(standing.epochs)
-        message = wire.Supersede(epochs=history, site=self.site(), secondary=told.id, mode=told.mode)
-        way = RemotePrimary(self._network, told.site, self._runtime.rng)
+        message = wire.Supersede(epochs=history, site=self.site(), secondary=target.id, mode=target.mode)
+        remote = RemotePrimary(self._network, target.site, self._runtime.rng)
         try:
-            for node in way.nodes:
+            for node in remote.nodes:
                 try:
-                    await way.ask_node(node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=ANSWER_S)
+                    await remote.ask_node(node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=ANSWER_S)
                 except PrimaryError as trouble:
                     if trouble.refused and self._apart.get(name) != str(trouble.error):
                         self._apart[name] = str(trouble.error)
-                        _log.error("replication_promoted_apart", cluster=told.site.name, message=str(trouble))
+                        _log.error("replication_promoted_apart", cluster=target.site.name, message=str(trouble))
                 else:
                     return True
         finally:
-            await way.close()
+            await remote.close()
         return False
 
     async def _propose(self, caller: str, payload: bytes) -> bytes:
-        """A write that a performance secondary has evaluated."""
-        asked = wire.decode(payload, wire.Propose)
-        extent = self.source.check(asked, caller)
-        batch, own = split(asked.batch)
+        """Commit a write that a performance secondary has evaluated."""
+        request = wire.decode(payload, wire.Propose)
+        extent = self.source.check(request, caller)
+        batch, own = split(request.batch)
         if extent.first != FIRST_KEYS[Mode.PERFORMANCE] or own.puts or own.deletes or batch.replicated:
-            raise FailedPrecondition("this secondary may not write that")
-        batch = await self._enforce_filter(asked, batch, extent)
+            raise FailedPrecondition("this secondary may not write these records: send the request to the primary")
+        batch = await self._enforce_filter(request, batch, extent)
         self.check(batch)
-        outcome = await self._raft.propose(batch, timeout_s=asked.timeout_ms / 1000)
+        outcome = await self._raft.propose(batch, timeout_s=request.timeout_ms / 1000)
         revision = self._raft.state.last_revision
         if isinstance(outcome, Applied):
             return wire.encode(wire.Proposed(outcome.revision, applied=outcome.revision))
@@ -308,7 +310,7 @@ class Replication:
     async def _enforce_filter(self, asked: wire.Propose, batch: Batch, extent: Extent) -> Batch:
         """Return a secondary's batch, amended. Raise FailedPrecondition if it changes what the filter excludes."""
         # A write that found nothing to change names its mount in a precondition.
-        written = tuple(batch.written) or tuple(one.key for one in asked.batch.preconditions)
+        written = tuple(batch.written) or tuple(precondition.key for precondition in asked.batch.preconditions)
         secondary = asked.secondary
         if self.amend_filters is not None and self.standings.filters:
             try:
@@ -328,7 +330,7 @@ class Replication:
         message = wire.decode(payload, wire.Supersede)
         status = self._raft.status()
         if status.leader_id != status.node_id or not status.ready:
-            raise NotLeader("this node does not lead", details={"leader_id": status.leader_id})
+            raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         self._check_known(caller, message.site)
         await self.transitions.superseded(message.site, message.epochs, message.secondary, message.mode)
         return wire.encode(wire.Accepted())
@@ -340,8 +342,8 @@ class Replication:
         if standing is None:
             return  # nothing to supersede
         _, proven, authority = caller.rpartition("@")
-        known = (one for one in standing.known_sites() if one.cluster_id == site.cluster_id)
-        if not any(not proven or authority in fingerprints(one.authority) for one in known):
+        known = (known_site for known_site in standing.known_sites() if known_site.cluster_id == site.cluster_id)
+        if not any(not proven or authority in fingerprints(known_site.authority) for known_site in known):
             raise FailedPrecondition(
                 "the promoted cluster was revoked here, or never replicated with this cluster, so it does not supersede"
                 " it: run `revoke-secondary` at the promoted cluster to stop the announcement"

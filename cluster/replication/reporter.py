@@ -1,5 +1,6 @@
-"""A secondary's leader informs every node of its primary once a second how it is: any of them can then show it, and the
-one that leads knows whether it has a secondary."""
+"""A secondary's status reports. Its leader sends one to every node of the primary each second, so that any node can
+show the status and the primary's leader can enforce fencing.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +21,14 @@ EVERY_S = 1.0
 IN_TIME_S = 0.5
 ANSWER_S = 5.0
 SILENT_LONGER_S = 60.0
-"""For how long after a promotion should have come nothing is reported: then it did not come."""
+"""How long reports stay suspended after a promotion was due. After that, the promotion counts as abandoned."""
 
 OnReported = Callable[[wire.Reported], Awaitable[None]]
-"""Called with what the primary says of itself."""
+"""Called with the primary's response to a report."""
 
 
 class Reporter:
-    """See the module. site: this cluster, as others are to know it."""
+    """Sends the reports. site: returns this cluster's description."""
 
     def __init__(
         self,
@@ -53,7 +54,7 @@ class Reporter:
         """The highest feature level that this cluster and its own secondaries support; 0 while that is unknown."""
 
     async def step(self) -> float:
-        """Report, if this node leads a secondary."""
+        """Send a report if this node is the leader of a secondary. Return the time until the next step."""
         current, standing, primary = self._standings.current, self._standings.following, self._receiver.primary
         now_s = self._runtime.monotonic()
         if current is None or standing is None or primary is None:
@@ -65,7 +66,7 @@ class Reporter:
         if now_s >= self._silent_until_s:
             bookmark, progress = self._receiver.current, self._receiver.progress
             if bookmark is not None and not bookmark.whole:
-                bookmark = None  # a promotion would go back behind it
+                bookmark = None  # a promotion would roll back to an earlier position
             report = wire.Report(
                 secondary=standing.secondary_id,
                 epochs=standing.epochs,
@@ -79,46 +80,46 @@ class Reporter:
                 supported_level=self.supported_level,
                 heirs=() if current is standing else tuple(one.site for one in current.secondaries),
             )
-            answers = await self._report_to_all(primary, report)
-            newest = max(answers, key=lambda one: one.head, default=None)
+            responses = await self._report_to_all(primary, report)
+            newest = max(responses, key=lambda one: one.head, default=None)
             if newest is not None:
                 await self._on_reported(newest)
         return max(0.0, EVERY_S - (self._runtime.monotonic() - now_s))
 
     async def _report_to_all(self, primary: RemotePrimary, report: wire.Report) -> list[wire.Reported]:
-        """What the nodes answer in time. One that does not is asked again when it has, or has failed: the others hear
-        of this cluster as often as ever."""
+        """Report to all nodes, and return the responses that arrive in time. A slow node is skipped until its request
+        completes, so that it does not delay the reports to the others.
+        """
         for node in primary.nodes:
             if node not in self._under_way:
                 self._under_way[node] = asyncio.ensure_future(self._report(primary, node, report))
         await asyncio.wait(self._under_way.values(), timeout=IN_TIME_S)
         done = [node for node, task in self._under_way.items() if task.done()]
-        answers = [self._under_way.pop(node).result() for node in done]
-        return [answer for answer in answers if answer is not None]
+        responses = [self._under_way.pop(node).result() for node in done]
+        return [response for response in responses if response is not None]
 
     async def stop(self) -> None:
-        """Wait for no answer any more."""
-        left, self._under_way = self._under_way, {}
-        for task in left.values():
+        """Cancel the reports in flight."""
+        pending, self._under_way = self._under_way, {}
+        for task in pending.values():
             task.cancel()
-        if left:
-            await asyncio.wait(left.values())
+        if pending:
+            await asyncio.wait(pending.values())
 
     async def _report(self, primary: RemotePrimary, node: str, report: wire.Report) -> wire.Reported | None:
         report = replace(report, echo=self._stamps.get(node, 0.0))
         try:
-            answer = await primary.ask_node(node, wire.REPORT, report, wire.Reported, timeout_s=ANSWER_S)
+            response = await primary.ask_node(node, wire.REPORT, report, wire.Reported, timeout_s=ANSWER_S)
         except PrimaryError as trouble:
             if trouble.may_have_arrived:
                 self._last_s = self._runtime.monotonic()
             return None
         self._last_s = self._runtime.monotonic()
-        self._stamps[node] = answer.stamp
-        return answer
+        self._stamps[node] = response.stamp
+        return response
 
     def silence(self, seconds: float) -> float:
-        """Report nothing from now on, so that the primary stops taking writes. Returns how long to wait until nothing
-        that was reported is younger than `seconds`."""
+        """Suspend reports to fence the primary. Return the time until the latest report is `seconds` old."""
         left_s = self.wait_s(seconds)
         self._silent_until_s = self._runtime.monotonic() + left_s + SILENT_LONGER_S
         return left_s

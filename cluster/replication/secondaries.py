@@ -1,4 +1,4 @@
-"""What a primary decides about its secondaries: who is let in, what each gets, and what it does without them."""
+"""A primary's management of its secondaries: tokens, activation, revocation, filters and fencing."""
 
 from __future__ import annotations
 
@@ -26,11 +26,12 @@ INVITATIONS_MAX, SECONDARIES_MAX = 16, 16
 
 
 class Secondaries(ReplicationStateWriter):
-    """See the module."""
+    """The state changes that a primary makes for its secondaries."""
 
     async def enable_primary(self, mode: Mode = Mode.DR) -> ReplicationState:
-        """Begin the first epoch. A cluster that is a primary stays as it is. A performance secondary becomes one to its
-        own secondaries for disaster recovery."""
+        """Start the first epoch; do nothing on a primary. A performance secondary becomes a primary to its own DR
+        secondaries.
+        """
         standing = self._standings.current
         follows = standing is not None and standing.role is Role.SECONDARY and standing.mode is Mode.PERFORMANCE
         if standing is None or (follows and mode is Mode.DR):
@@ -47,12 +48,12 @@ class Secondaries(ReplicationStateWriter):
         public_key: bytes = b"",
         mode: Mode = Mode.DR,
     ) -> bytes:
-        """Let a secondary in, once. Returns the secret of its token. A filter for this id stays in force."""
+        """Store a single-use invitation and return its secret. An existing filter for this ID stays in force."""
         standing = self._primary(mode)
         now_ms = self._runtime.now_ms()
-        valid = tuple(one for one in standing.invitations if one.expires_ms > now_ms and one.id != name)
+        valid = tuple(entry for entry in standing.invitations if entry.expires_ms > now_ms and entry.id != name)
         if any(known.id == name for known in standing.secondaries):
-            raise AlreadyExists("there is a secondary of this id: revoke it first, or choose another id")
+            raise AlreadyExists("a secondary with this ID already exists: revoke it first, or choose another ID")
         if len(valid) >= INVITATIONS_MAX or len(standing.secondaries) >= SECONDARIES_MAX:
             raise FailedPrecondition(f"a primary has at most {SECONDARIES_MAX} secondaries: revoke one first")
         inherited = self.filter_of(name) or Filter()
@@ -61,7 +62,9 @@ class Secondaries(ReplicationStateWriter):
                 "this id has a paths filter, and a DR secondary receives all data: choose another id, or delete the"
                 " filter"
             )
-        reserved = reserve_filters(one for one in standing.invitations if one.expires_ms <= now_ms and one.id != name)
+        reserved = reserve_filters(
+            entry for entry in standing.invitations if entry.expires_ms <= now_ms and entry.id != name
+        )
         secret = self._runtime.random_bytes(SECRET_BYTES)
         invitation = Invitation(
             id=name,
@@ -75,68 +78,75 @@ class Secondaries(ReplicationStateWriter):
         return secret
 
     async def admit(self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR) -> Secondary:
-        """Use an invitation up. Raises PermissionDenied."""
+        """Consume an invitation and register the secondary. Raises PermissionDenied."""
         standing = self._primary()
-        found = next((i for i in standing.invitations if hmac.compare_digest(i.secret_hash, _hash(secret))), None)
-        if found is None or found.expires_ms <= self._runtime.now_ms():
-            raise PermissionDenied("the secondary token is not valid (any more): it is used once, within its time")
-        if found.public_key and not hmac.compare_digest(found.public_key, public_key):
-            raise PermissionDenied("the secondary token was made for another cluster's key")
-        if found.mode is not mode:
-            raise FailedPrecondition(f"the secondary token is for {found.mode.value}: enable that")
+        invitation = next((i for i in standing.invitations if hmac.compare_digest(i.secret_hash, _hash(secret))), None)
+        if invitation is None or invitation.expires_ms <= self._runtime.now_ms():
+            raise PermissionDenied(
+                "the secondary token is invalid, expired or already used: generate a new one at the primary"
+            )
+        if invitation.public_key and not hmac.compare_digest(invitation.public_key, public_key):
+            raise PermissionDenied("the secondary token is bound to another cluster's key")
+        if invitation.mode is not mode:
+            raise FailedPrecondition(
+                f"the secondary token is for {invitation.mode.value} replication: enable a secondary of that mode"
+            )
         secondary = Secondary(
-            id=found.id, site=site, since_ms=self._runtime.now_ms(), mode=found.mode, filter=found.filter
+            id=invitation.id, site=site, since_ms=self._runtime.now_ms(), mode=invitation.mode, filter=invitation.filter
         )
-        left = tuple(one for one in standing.invitations if one is not found)
-        others = tuple(one for one in standing.secondaries if one.site.cluster_id != site.cluster_id)
-        left += reserve_filters(one for one in standing.secondaries if one not in others)
-        await self._store(replace(standing, invitations=left, secondaries=(*others, secondary)))
+        invitations = tuple(entry for entry in standing.invitations if entry is not invitation)
+        others = tuple(entry for entry in standing.secondaries if entry.site.cluster_id != site.cluster_id)
+        invitations += reserve_filters(entry for entry in standing.secondaries if entry not in others)
+        await self._store(replace(standing, invitations=invitations, secondaries=(*others, secondary)))
         return secondary
 
     async def revoke(self, name: str, more: Batch | None = None) -> None:
-        """Let a secondary in no more, whether it has used its token or not. more: committed in the same batch."""
+        """Remove a secondary or its unused token. more: committed in the same batch."""
         standing = self._primary()
-        secondaries = tuple(one for one in standing.secondaries if one.id != name)
-        invitations = tuple(one for one in standing.invitations if one.id != name)
+        secondaries = tuple(entry for entry in standing.secondaries if entry.id != name)
+        invitations = tuple(entry for entry in standing.invitations if entry.id != name)
         if (secondaries, invitations) == (standing.secondaries, standing.invitations):
-            raise NotFound("there is no secondary of this id: see the status")
+            raise NotFound("no secondary has this ID: see `holdfast operator replication status`")
         holders: tuple[Secondary | Invitation, ...] = (*standing.secondaries, *standing.invitations)
-        invitations += reserve_filters(one for one in holders if one.id == name)
-        announce_to = tuple(one for one in standing.announce_to if one != name)
+        invitations += reserve_filters(entry for entry in holders if entry.id == name)
+        announce_to = tuple(entry for entry in standing.announce_to if entry != name)
         await self._store(
             replace(standing, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
         )
 
     async def filter(self, name: str, wanted: Filter) -> None:
-        """Change what a secondary gets, which may not have used its token yet. It learns so with its next question, and
-        compares."""
+        """Set the filter of a performance secondary or of its unused token. The secondary applies it after its next
+        pull.
+        """
         standing = self._primary(Mode.PERFORMANCE)
-        made = standing.with_filters({name: wanted})
-        if made == standing and self.filter_of(name) != wanted:
-            raise NotFound("there is no performance secondary of this id: see the status")
-        await self._store(made)
+        updated = standing.with_filters({name: wanted})
+        if updated == standing and self.filter_of(name) != wanted:
+            raise NotFound("no performance secondary has this ID: see `holdfast operator replication status`")
+        await self._store(updated)
 
     def filter_of(self, name: str) -> Filter | None:
-        """What a performance secondary gets; None where there is none of this id."""
+        """Return the filter of a performance secondary, or None if the ID is unknown."""
         standing = self._standings.current
         known: tuple[Secondary | Invitation, ...] = ()
         if standing is not None:
             known = (*standing.secondaries, *standing.invitations)
-        return next((one.filter for one in known if one.id == name and one.mode is Mode.PERFORMANCE), None)
+        return next((holder.filter for holder in known if holder.id == name and holder.mode is Mode.PERFORMANCE), None)
 
     async def stop_writes_after(self, seconds: int) -> ReplicationState:
-        """After how long without a secondary this primary takes no writes; 0 for never."""
+        """Set the fencing limit; 0 disables fencing."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 
     async def secondary_says(self, name: str, site: Site, heirs: tuple[Site, ...]) -> None:
-        """A secondary has other nodes or secondaries of its own, or one of these took its place."""
+        """Store a secondary's reported nodes and DR secondaries. One of those DR secondaries may have replaced it."""
         standing = self._primary()
-        found = next((one for one in standing.secondaries if one.id == name), None)
-        if found is None or site.cluster_id not in {one.cluster_id for one in (found.site, *found.heirs)}:
+        secondary = next((entry for entry in standing.secondaries if entry.id == name), None)
+        if secondary is None or site.cluster_id not in {
+            entry.cluster_id for entry in (secondary.site, *secondary.heirs)
+        }:
             return
-        changed = replace(found, site=site, heirs=heirs)
-        if changed != found:
-            secondaries = tuple(changed if one is found else one for one in standing.secondaries)
+        changed = replace(secondary, site=site, heirs=heirs)
+        if changed != secondary:
+            secondaries = tuple(changed if entry is secondary else entry for entry in standing.secondaries)
             await self._store(replace(standing, secondaries=secondaries))
 
 

@@ -1,6 +1,9 @@
-"""Writes of a performance secondary. A request is evaluated there, on its own copy; what it changes of the data that
-clusters share is committed by the primary, whose revisions the copy has, so that a request that saw old data conflicts
-as ever. It is answered when the change has come back: whoever wrote reads it there."""
+"""Writes on a performance secondary.
+
+The secondary evaluates a request on its copy, and the primary commits the changes to shared data. The copy has the
+primary's revisions, so a request that read stale data conflicts as usual. The response waits until the write has been
+replicated back, which gives read-your-writes consistency.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +34,9 @@ LAG_MAX_S = 5.0
 
 
 def split(batch: Batch) -> tuple[Batch, Batch]:
-    """What a batch does with data that clusters share, and the rest. The request's record is with the first, if that
-    writes anything."""
+    """Split a batch into its shared part and its local part. The request record goes with the shared part if that
+    writes anything.
+    """
     keep = msgspec.structs.replace
     shared = keep(
         batch,
@@ -98,12 +102,12 @@ class SharedWrites:
             async with asyncio.timeout(timeout_s):
                 await self._shared(empty, timeout_s)
         except (TimeoutError, OutcomeUnknown):
-            raise Unavailable("the primary did not respond in time, and nothing was changed: try again") from None
+            raise Unavailable("the primary did not respond in time, and nothing was changed: retry") from None
 
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
         """Commit the shared part of a batch at the primary, and then the local part here. Raise OutcomeUnknown if only
         the first is committed; a retry under the same request id then commits the second."""
-        del settled_at  # nobody here can vouch for the primary's log
+        del settled_at  # refers to this cluster's log, not the primary's
         shared, own = split(batch)
         if not (shared.puts or shared.deletes):
             return await self._raft.propose(own, timeout_s=timeout_s)
@@ -166,26 +170,29 @@ class SharedWrites:
 
     def _check_leads(self) -> None:
         if not self._raft.status().ready:
-            raise NotLeader("this node does not lead", details={"leader_id": self._raft.leader_id()})
+            raise NotLeader("this node is not the leader", details={"leader_id": self._raft.leader_id()})
 
     async def _shared(self, batch: Batch, timeout_s: float) -> Outcome:
         primary, standing = self._receiver.primary, self._standings.following
         if primary is None or standing is None:
-            raise Unavailable("this cluster takes no writes without its primary, and has none at the moment")
-        question = wire.Propose(standing.secondary_id, standing.epoch.id, batch, int(timeout_s * 1000))
-        proposed = await self._ask(primary, question, timeout_s)
+            raise Unavailable(
+                "this secondary cannot write shared data without its primary, and is not connected to one: see"
+                " `holdfast operator replication status`"
+            )
+        request = wire.Propose(standing.secondary_id, standing.epoch.id, batch, int(timeout_s * 1000))
+        proposed = await self._ask(primary, request, timeout_s)
         await self._receiver.reached(proposed.revision)
         if proposed.duplicate is not None:
             return Duplicate(proposed.duplicate)
         return Conflicted(proposed.conflict) if proposed.conflict is not None else Applied(proposed.applied)
 
     async def _ask(self, primary: RemotePrimary, question: wire.Propose, timeout_s: float) -> wire.Proposed:
-        """The answer of the node that leads the primary; asked for again while that is being elected."""
+        """Send a proposal to the primary's leader, and retry during an election."""
         while True:
             electing = False
             for node in primary.leader_first:
                 try:
-                    answer = await primary.ask_node(node, wire.PROPOSE, question, wire.Proposed, timeout_s=timeout_s)
+                    response = await primary.ask_node(node, wire.PROPOSE, question, wire.Proposed, timeout_s=timeout_s)
                 except PrimaryError as trouble:
                     if isinstance(trouble.error, NotLeader | NoLeader):
                         electing = True
@@ -193,7 +200,10 @@ class SharedWrites:
                         raise trouble.error from None
                 else:
                     primary.leader = node
-                    return answer
+                    return response
             if not electing:
-                raise Unavailable("this cluster takes no writes without its primary, of which no node can be reached")
+                raise Unavailable(
+                    "this secondary cannot write shared data without its primary, and no node of the primary is"
+                    " reachable"
+                )
             await asyncio.sleep(PAUSE_S)

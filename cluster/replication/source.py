@@ -1,4 +1,4 @@
-"""What a node of a primary answers the nodes of its secondaries. It holds no key and works while it is sealed."""
+"""The primary's side of replication: handles requests from secondaries. It needs no key and works while sealed."""
 
 from __future__ import annotations
 
@@ -29,25 +29,30 @@ from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import split_link
 
 PAGE_BYTES = 1024 * 1024
-"""How many bytes of records are read for one answer, less the last one."""
+"""The approximate size limit of the records in one response."""
 
 PACE_S = 0.01
-"""How soon after its last answer a secondary is sent more, while there is little: an answer costs as much as the writes
-that it brings. A write that comes alone waits for nothing."""
+"""The minimum interval between small responses to a secondary, because a response costs as much as the writes in it. An
+isolated write is not delayed.
+"""
 
 PACED_ENTRIES = 64
-"""Who is further behind than this does not wait."""
+"""A secondary that lags by more entries than this is not paced."""
 
 TOTALS_EVERY_S = 5.0
-"""How often what all records amount to is sent along."""
+"""How often a response includes the checksum of all replicated records."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 @dataclass(frozen=True)
 class SecondaryReport:
-    """The latest report of a secondary. at_s: when it came. safe_s: what had been written by then is known to be there,
-    and to stay there if it is promoted. contact_s: the time of the latest response that it has confirmed."""
+    """The latest report of a secondary.
+
+    at_s: when the report arrived.
+    safe_s: the secondary has all writes before this time, and would keep them in a promotion.
+    contact_s: the time of the latest response that the secondary has confirmed.
+    """
 
     report: wire.Report
     at_s: float
@@ -56,7 +61,7 @@ class SecondaryReport:
 
 
 class Source:
-    """See the module. site: this cluster, as others are to know it."""
+    """Serves the feed, copies and reports on one node. site: returns this cluster's description."""
 
     def __init__(
         self,
@@ -83,17 +88,17 @@ class Source:
 
     @property
     def calls(self) -> dict[str, Callable[[str, bytes], Awaitable[bytes]]]:
-        """What it answers, by name."""
+        """The RPC handlers by name."""
         return {wire.PULL: self._pull, wire.COMPARE: self._compare, wire.READ: self._read, wire.REPORT: self._report}
 
     def begin(self) -> None:
-        """Keep what is applied from now on. Also when the state was replaced."""
+        """Start a new backlog. Also called after the state was replaced."""
         self._backlog = Backlog(self._raft.state.applied, ahead=self._raft.state.ahead)
         self._raft.on_entries(self._applied)
         self._wake()
 
     def end(self) -> None:
-        """Keep nothing."""
+        """Discard the backlog and the reports."""
         self._raft.on_entries(None)
         self._backlog = None
         self.heard.clear()
@@ -109,24 +114,24 @@ class Source:
         self._news = asyncio.Event()
 
     async def _pull(self, caller: str, payload: bytes) -> bytes:
-        asked = wire.decode(payload, wire.Pull)
-        self.check(asked, caller)
-        await self._pace(asked)
-        extent, news = self.check(asked, caller), self._news
-        part = self._after(asked, extent)
-        if part is None and asked.wait_ms:
+        request = wire.decode(payload, wire.Pull)
+        self.check(request, caller)
+        await self._pace(request)
+        extent, news = self.check(request, caller), self._news
+        part = self._after(request, extent)
+        if part is None and request.wait_ms:
             try:
-                async with asyncio.timeout(asked.wait_ms / 1000):
+                async with asyncio.timeout(request.wait_ms / 1000):
                     await news.wait()
             except TimeoutError:
                 pass
-            extent = self.check(asked, caller)
-            part = self._after(asked, extent)
+            extent = self.check(request, caller)
+            part = self._after(request, extent)
         if isinstance(part, bool):
-            return self._sent(wire.Pulled(at=self._place(asked.index, asked.digest), head=self._head, unknown=True))
-        at = self._place(asked.index, asked.digest)
+            return self._sent(wire.Pulled(at=self._place(request.index, request.digest), head=self._head, unknown=True))
+        at = self._place(request.index, request.digest)
         if part is not None:
-            self._answered_s[asked.secondary] = self._runtime.monotonic()
+            self._answered_s[request.secondary] = self._runtime.monotonic()
             at = replace(at, index=part.at.index, digest=part.at.digest, revision=part.at.index + part.ahead)
         return self._sent(
             wire.Pulled(
@@ -137,7 +142,7 @@ class Source:
                 total=self._total(at.index) if extent.whole else b"",
                 extent=extent.name,
                 sent_ms=self._runtime.now_ms(),
-                filter_change=self._filter_change(asked, caller, extent),
+                filter_change=self._filter_change(request, caller, extent),
             )
         )
 
@@ -151,13 +156,15 @@ class Source:
         return wire.FilterChange(chosen.added, extent.excluded_ranges())
 
     async def _pace(self, asked: wire.Pull) -> None:
-        """Wait a little, if the last answer was just now and the secondary keeps up."""
+        """Delay the response if the previous one was just sent and the secondary is keeping up."""
         early_s = self._answered_s.get(asked.secondary, float("-inf")) + PACE_S - self._runtime.monotonic()
         if early_s > 0 and asked.wait_ms and self._head - asked.index < PACED_ENTRIES:
             await asyncio.sleep(early_s)
 
     def _after(self, asked: wire.Pull, extent: Extent) -> BacklogPart | bool | None:
-        """What follows a place; None for nothing yet, False when the place is not known."""
+        """Return the changes after the requested position; None if there are none yet, False if the position is
+        unknown.
+        """
         backlog = self._backlog
         if backlog is None:
             raise _no_primary()
@@ -167,7 +174,7 @@ class Source:
             except InconsistentState:
                 return False
         if asked.index > backlog.last and not self._leads:
-            raise Unavailable("this node has not come as far yet: ask another one")
+            raise Unavailable("this node has not applied the requested log index yet: retry on another node")
         return False
 
     def _total(self, index: int) -> bytes:
@@ -178,25 +185,25 @@ class Source:
         return self._all.now()
 
     async def _compare(self, caller: str, payload: bytes) -> bytes:
-        asked = wire.decode(payload, wire.Compare)
-        extent = self.check(asked, caller, asked.index)
-        found: list[Range] = []
+        request = wire.decode(payload, wire.Compare)
+        extent = self.check(request, caller, request.index)
+        page: list[Range] = []
         size, end = 0, True
-        for one, length in ranges(extent.records(self._raft.state, asked.after)):
-            found.append(one)
+        for key_range, length in ranges(extent.records(self._raft.state, request.after)):
+            page.append(key_range)
             size += length
             if size >= PAGE_BYTES:
                 end = False
                 break
         keyring = self._raft.state.get(KEYRING_KEY)
         if keyring is None:
-            raise FailedPrecondition("this cluster has no keys yet")
-        cursor = asked.retained_after
+            raise FailedPrecondition("this cluster is not initialized")
+        cursor = request.retained_after
         retained, cursor = ((), None) if cursor is None else retained_keyrings.read_page(self._raft.state, cursor)
         return self._sent(
             wire.Compared(
                 at=self._here,
-                ranges=tuple(found),
+                ranges=tuple(page),
                 end=end,
                 keyring=(keyring.revision, split_link(keyring.value)[1]),
                 retained=retained,
@@ -207,31 +214,31 @@ class Source:
         )
 
     async def _read(self, caller: str, payload: bytes) -> bytes:
-        asked = wire.decode(payload, wire.Read)
-        extent = self.check(asked, caller, asked.index)
-        found: list[Stored] = []
+        request = wire.decode(payload, wire.Read)
+        extent = self.check(request, caller, request.index)
+        page: list[Stored] = []
         size, complete = 0, True
-        for key, stored in extent.records(self._raft.state, asked.after, asked.until or None):
-            if found and size + len(key) + len(stored) > PAGE_BYTES:
+        for key, stored in extent.records(self._raft.state, request.after, request.until or None):
+            if page and size + len(key) + len(stored) > PAGE_BYTES:
                 complete = False
                 break
-            found.append((key, stored))
+            page.append((key, stored))
             size += len(key) + len(stored)
-        return self._sent(wire.Records(at=self._here, records=tuple(found), complete=complete))
+        return self._sent(wire.Records(at=self._here, records=tuple(page), complete=complete))
 
     async def _report(self, caller: str, payload: bytes) -> bytes:
-        asked = wire.decode(payload, wire.Report)
-        standing, _ = self._known(asked.secondary, caller)
+        report = wire.decode(payload, wire.Report)
+        standing, _ = self._known(report.secondary, caller)
         now_s = self._runtime.monotonic()
-        before = self.heard.get(asked.secondary)
+        before = self.heard.get(report.secondary)
         safe_s = float("-inf") if before is None else before.safe_s
-        if asked.index and asked.lag_ms >= 0:
-            safe_s = max(safe_s, min(asked.echo, now_s) - asked.lag_ms / 1000)
-        self._canaries.reported(asked.secondary, asked.canary)
+        if report.index and report.lag_ms >= 0:
+            safe_s = max(safe_s, min(report.echo, now_s) - report.lag_ms / 1000)
+        self._canaries.reported(report.secondary, report.canary)
         contact_s = float("-inf") if before is None else before.contact_s
-        if asked.echo:
-            contact_s = max(contact_s, min(asked.echo, now_s))
-        self.heard[asked.secondary] = SecondaryReport(asked, now_s, safe_s, contact_s)
+        if report.echo:
+            contact_s = max(contact_s, min(report.echo, now_s))
+        self.heard[report.secondary] = SecondaryReport(report, now_s, safe_s, contact_s)
         return wire.encode(
             wire.Reported(
                 stamp=now_s,
@@ -242,14 +249,14 @@ class Source:
                 upstream=standing.upstream,
                 replicated=self.replicated_revision(),
                 reserved_filters=reserve_filters(standing.invitations),
-                siblings=tuple(one for one in standing.secondaries if one.id != asked.secondary),
+                siblings=tuple(secondary for secondary in standing.secondaries if secondary.id != report.secondary),
             )
         )
 
     def replicated_revision(self) -> int:
         """The revision that all secondaries are known to have reached."""
         standing = self._standings.current
-        reports = [self.heard.get(one.id) for one in (() if standing is None else standing.secondaries)]
+        reports = [self.heard.get(secondary.id) for secondary in (() if standing is None else standing.secondaries)]
         revisions = (0 if heard is None else heard.report.revision for heard in reports)
         return min(revisions, default=self._raft.state.last_revision)
 
@@ -259,19 +266,29 @@ class Source:
             raise _no_primary()
         secondary = next((known for known in standing.secondaries if known.id == name), None)
         if secondary is None:
-            raise FailedPrecondition("this cluster has no such secondary (any more): see its status")
+            raise FailedPrecondition(
+                "the primary does not know this secondary, which may have been revoked: see the primary's"
+                " replication status"
+            )
         _, proven, authority = caller.rpartition("@")
         sites = (secondary.site, *secondary.heirs)
         if proven and not any(authority in fingerprints(site.authority) for site in sites):
-            raise FailedPrecondition("the secondary of this id is another cluster: see the status")
+            raise FailedPrecondition(
+                "the secondary with this ID is another cluster: see the primary's replication status"
+            )
         return standing, secondary
 
     def check(self, asked: wire.Pull | wire.Compare | wire.Read | wire.Propose, caller: str, index: int = 0) -> Extent:
-        """What the secondary gets that asks. caller: the node that does. Raises what it is refused with."""
+        """Authorize a secondary's request and return its extent. caller: the authenticated node. Raises
+        FailedPrecondition or Unavailable.
+        """
         standing, secondary = self._known(asked.secondary, caller)
         check_secondary_level(asked.supported_level, self._raft.state.feature_level)
         if standing.epoch.id != asked.epoch:
-            raise FailedPrecondition("another cluster was promoted since: this secondary belongs to another epoch")
+            raise FailedPrecondition(
+                "this secondary belongs to a different epoch, because a cluster has been promoted since it last"
+                " replicated"
+            )
         if isinstance(asked, wire.Compare | wire.Read) and asked.shared_epoch not in (
             "",
             standing.shared_epochs[-1].id,
@@ -282,9 +299,9 @@ class Source:
             # With this epoch's data it could be promoted, and the fence does not count it yet.
             raise Unavailable("the primary has not yet recorded that this secondary follows it: wait a few seconds")
         if self._raft.state.applied.index < index:
-            raise Unavailable("this node has not come as far yet: ask another one")
+            raise Unavailable("this node has not applied the requested log index yet: retry on another node")
         if not self._standings.whole:
-            raise Unavailable("this cluster is being sent a copy of its own primary's state: wait for that")
+            raise Unavailable("this cluster is receiving a copy from its own primary: retry when the copy has finished")
         return extent_of(secondary.mode, secondary.filter)
 
     @property
@@ -322,4 +339,4 @@ def check_secondary_level(supported_level: int, level: FeatureLevel) -> None:
 
 
 def _no_primary() -> FailedPrecondition:
-    return FailedPrecondition("this cluster is no primary (any more): see `sys/replication/status` there")
+    return FailedPrecondition("this cluster is not a primary: see its `sys/replication/status`")

@@ -1,4 +1,4 @@
-"""What this cluster is to others, as every node of it knows at the moment at which it changes."""
+"""Each node's cached replication state, updated as soon as a change is applied."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from holdfast.cluster.replication.records import (
 )
 
 OnChange = Callable[[ReplicationState | None, ReplicationState | None], None]
-"""Called with the standing before and after a change, before anybody goes on who waits for it. Must not block."""
+"""Called with the old and the new state, before the proposer of the change resumes. Must not block."""
 
 
 class ReplicationStateTracker:
-    """Follows the record in this node's state."""
+    """Tracks the ReplicationState record in this node's state machine."""
 
     def __init__(self, raft: RaftNode, on_change: OnChange) -> None:
         self._raft = raft
@@ -31,22 +31,22 @@ class ReplicationStateTracker:
         self.current: ReplicationState | None = None
         """None in a cluster that does not replicate."""
         self.revision = 0
-        """Of the record; 0 where there is none."""
+        """The record's revision; 0 if it does not exist."""
         self.filters: Mapping[str, Filter] = {}
         """The active filters that this cluster enforces as a primary, by the id of the secondary or invitation."""
         self.whole = True
-        """Whether the state is of one moment, as it always is but on a secondary while a copy is under way."""
+        """Whether the data is consistent. False only on a secondary during a copy."""
         self.unsettled: tuple[KeyRange, ...] | None = ()
         """The key ranges that cannot be served because of a copy; None for all."""
 
     def start(self) -> None:
-        """Follow it from now on. When consensus has started. Raises Corruption."""
+        """Load the record and subscribe to changes. Call after consensus has started. Raises Corruption."""
         self._raft.subscribe(self._applied)
         self.refresh()
 
     @property
     def following(self) -> ReplicationState | None:
-        """The part by which this cluster is a secondary; None where it is none."""
+        """The state in which this cluster is a secondary, or None if it is not one."""
         return None if self.current is None else self.current.following
 
     @property
@@ -56,17 +56,17 @@ class ReplicationStateTracker:
 
     @property
     def closed(self) -> bool:
-        """Whether it serves nothing, because it is one for disaster recovery."""
+        """Whether this cluster is a DR secondary, which serves no requests."""
         following = self.following
         return following is not None and following.mode is Mode.DR
 
     def role(self, mode: Mode) -> str:
-        """What this cluster is to others, as far as it is about secondaries of a kind, in a word."""
+        """Return the role for a replication mode: "primary", "secondary" or "disabled"."""
         part = None if self.current is None else self.current.part(mode)
         return "disabled" if part is None else part.role.value
 
     def refresh(self) -> None:
-        """Take up the record as it is. Raises Corruption."""
+        """Reload the record. Raises Corruption."""
         record = self._raft.state.get(STANDING_KEY)
         revision = 0 if record is None else record.revision
         if revision == self.revision:
@@ -92,4 +92,4 @@ class ReplicationStateTracker:
 
 def _active_filters(standing: ReplicationState) -> dict[str, Filter]:
     holders: tuple[Secondary | Invitation, ...] = (*standing.invitations, *standing.secondaries)
-    return {one.id: one.filter for one in holders if one.filter.active}
+    return {holder.id: holder.filter for holder in holders if holder.filter.active}

@@ -1,5 +1,6 @@
-"""What all changes of a cluster's standing share: each is one batch on its leader, with the present standing as
-precondition, so that of two that race one changes nothing."""
+"""The base for changes of the replication state. Each change is one batch with the current state as a precondition, so
+only one of two concurrent changes succeeds.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +24,7 @@ COMMIT_S = 10.0
 
 
 class ReplicationStateWriter:
-    """See the module. All methods are for the leader, and raise NotLeader and what else `propose` raises."""
+    """Writes the replication state on the leader. Methods raise NotLeader and the other errors of `propose`."""
 
     def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, runtime: Runtime) -> None:
         self._raft = raft
@@ -31,36 +32,39 @@ class ReplicationStateWriter:
         self._runtime = runtime
 
     def _primary(self, mode: Mode = Mode.DR) -> ReplicationState:
-        """mode: of the secondaries that this is about."""
+        """Return the state, or raise FailedPrecondition unless this cluster can be a primary for `mode`."""
         standing = self._standings.current
         if standing is not None and (part := standing.part(mode)) is not None and part is standing.upstream:
-            raise FailedPrecondition(
-                "this cluster is a performance secondary: its own secondaries can be for disaster recovery only"
-            )
+            raise FailedPrecondition("this cluster is a performance secondary, so it can have only DR secondaries")
         if standing is None or standing.role is not Role.PRIMARY:
             raise FailedPrecondition(
-                "this cluster is no primary: `holdfast operator replication enable-primary` makes it one, and on a"
-                " secondary promote does"
+                "this cluster is not a primary: run `holdfast operator replication enable-primary`, or"
+                " `promote` on a secondary"
             )
         return standing
 
     def _secondary(self, mode: Mode) -> tuple[ReplicationState, ReplicationState]:
-        """The standing, and the part of it by which this cluster is a secondary."""
+        """Return the state and its secondary part, or raise FailedPrecondition unless this is a secondary of `mode`."""
         standing = self._standings.current
         part = None if standing is None else standing.following
         if standing is None or part is None:
-            raise FailedPrecondition("this cluster is no secondary: it serves already")
+            raise FailedPrecondition("this cluster is not a secondary: see `holdfast operator replication status`")
         if part.mode is not mode:
-            raise FailedPrecondition(f"this is a secondary for {part.mode.value}: use the paths of that")
+            raise FailedPrecondition(
+                f"this cluster is a {part.mode.value} secondary: use the paths under sys/replication/{part.mode.value}/"
+            )
         return standing, part
 
     def _next(self, before: Sequence[Epoch], *, after: int) -> tuple[Epoch, ...]:
         return epochs.successor(before, after=after, random_bytes=self._runtime.random_bytes)
 
     def _fence(self, mode: Mode = Mode.DR) -> Batch:
-        """Has every write that is under way conflict: each expects the keyring at the revision that it has now. And
-        gives revisions to the cluster's own records that have that of a restore: the primary says when that was from
-        now on."""
+        """Return a batch that makes all in-flight writes conflict, by rewriting the keyring that they have as a
+        precondition.
+
+        The batch also rewrites the cluster's own records that take their revision from the last restore, because the
+        primary determines that revision from now on.
+        """
         end = FIRST_KEYS[mode]
         own = {key: stored[8:] for key, stored in self._raft.state.stored_after(b"", end) if not any(stored[:8])}
         keyring = self._raft.state.get(KEYRING_KEY)
@@ -85,4 +89,4 @@ class ReplicationStateWriter:
             replace(batch, preconditions=(seen, *batch.preconditions)), timeout_s=COMMIT_S
         )
         if not isinstance(outcome, Applied):
-            raise Conflict("the replication was changed by someone else at the same time: look at its status")
+            raise Conflict("the replication state was changed concurrently: check the status and retry")

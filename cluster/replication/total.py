@@ -1,5 +1,6 @@
-"""What all replicated records amount to: the sum that the state machine keeps over all records, less that over the
-cluster's own. The latter is kept here while they change, for what a demoted primary has put away can be much."""
+"""The checksum of all replicated records: the state machine's sum over all records, minus the sum over the cluster's
+own. The hashes of the latter are cached, because retained unsent data can be large.
+"""
 
 from __future__ import annotations
 
@@ -11,18 +12,18 @@ from holdfast.cluster.replication.backlog import FIRST_KEY
 
 
 class ReplicatedTotal:
-    """See the module. For one node."""
+    """Maintains the checksum on one node."""
 
     def __init__(self, raft: RaftNode) -> None:
         self._raft = raft
         self._own: dict[bytes, int] | None = None
 
     def start(self) -> None:
-        """Follow the records. When consensus has started."""
+        """Subscribe to changes. Call after consensus has started."""
         self._raft.subscribe(self._applied)
 
     def begin(self) -> None:
-        """The state is another one."""
+        """Clear the cache after the state was replaced."""
         self._own = None
 
     def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
@@ -36,7 +37,7 @@ class ReplicatedTotal:
                         self._own[key] = record_hash(key, stored)
 
     def now(self) -> bytes:
-        """The sum over what is applied."""
+        """Return the checksum of the applied state."""
         state = self._raft.state
         if self._own is None:
             self._own = {key: record_hash(key, stored) for key, stored in state.stored_after(b"", FIRST_KEY)}

@@ -1,4 +1,4 @@
-"""How a cluster becomes a primary or a secondary, and stops being one."""
+"""Role transitions: how a cluster becomes, and stops being, a primary or a secondary."""
 
 from __future__ import annotations
 
@@ -43,17 +43,18 @@ from holdfast.storage.batch import Batch, Put, Replicated
 from holdfast.storage.feature_level import FeatureLevel
 
 EPOCH_REVISIONS = 2**32
-"""How far a promotion lifts revisions: what the old primary goes on to write, not knowing of it, never has a revision
-that a record has here, by which two readings would pass for one."""
+"""How far a promotion advances the revision, so that later writes at the old primary never share a revision with a
+different record here.
+"""
 
 OUTWAIT_S_MAX = 25.0
-"""For how long a promotion waits itself; nobody waits for an answer much longer."""
+"""The longest wait inside a promotion request; a client would time out soon after."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
 
 class Transitions(Secondaries):
-    """See the module, and StandingChanges."""
+    """Demotes, promotes and disables this cluster, and changes its primary. Runs on the leader."""
 
     def __init__(
         self,
@@ -71,8 +72,7 @@ class Transitions(Secondaries):
         """Returns the key prefixes that a filter may have excluded here. Needs the keys; raises Sealed."""
 
     async def disable(self, mode: Mode = Mode.DR) -> None:
-        """Be no primary to secondaries of a kind, or no secondary for that. The data stays; an unfinished copy is
-        rolled back."""
+        """Disable one replication mode, in either role. The data is kept; an unfinished copy is rolled back."""
         following = self._standings.following
         if following is not None and following.mode is mode and not self._standings.whole:
             self._held(following, force=True)
@@ -80,24 +80,23 @@ class Transitions(Secondaries):
         standing = self._standings.current
         part = None if standing is None else standing.part(mode)
         if standing is None or part is None:
-            raise FailedPrecondition("this cluster does not replicate")
+            raise FailedPrecondition("replication of this mode is not enabled on this cluster")
         if part.role is Role.SECONDARY:
             self.check_whole()
-            left = None if part is standing else replace(standing, upstream=None)
-            gone: tuple[bytes, ...] = (BOOKMARK_KEY,)
+            remaining = None if part is standing else replace(standing, upstream=None)
+            deletes: tuple[bytes, ...] = (BOOKMARK_KEY,)
         else:
-            others = tuple(one for one in standing.secondaries if one.mode is not mode)
-            invited = tuple(one for one in standing.invitations if one.mode is not mode)
-            kept = replace(standing, secondaries=others, invitations=invited, announce_to=())
-            left, gone = kept if others or invited else standing.upstream, ()
-        if left is None:
-            await self._commit(Batch(deletes=(STANDING_KEY, *gone)))
+            others = tuple(entry for entry in standing.secondaries if entry.mode is not mode)
+            invited = tuple(entry for entry in standing.invitations if entry.mode is not mode)
+            reduced = replace(standing, secondaries=others, invitations=invited, announce_to=())
+            remaining, deletes = reduced if others or invited else standing.upstream, ()
+        if remaining is None:
+            await self._commit(Batch(deletes=(STANDING_KEY, *deletes)))
         else:
-            await self._store(left, Batch(deletes=gone))
+            await self._store(remaining, Batch(deletes=deletes))
 
     async def demote(self, mode: Mode = Mode.DR) -> ReplicationState:
-        """Take no more writes, and be a secondary of a kind that waits to be given a primary. Secondaries get what is
-        left."""
+        """Stop accepting writes and become a secondary without a primary. Secondaries still receive the last writes."""
         standing = replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())
         state, fence = self._raft.state, self._fence(mode)
         here = Bookmark(
@@ -109,7 +108,7 @@ class Transitions(Secondaries):
         )
         return await self._store(standing, replace(fence, puts=(*fence.puts, Put(BOOKMARK_KEY, encode(here)))))
 
-    # A secondary
+    # Secondary
 
     async def follow(
         self,
@@ -120,14 +119,19 @@ class Transitions(Secondaries):
         mode: Mode = Mode.DR,
         upstream: ReplicationState | None = None,
     ) -> ReplicationState:
-        """Be a secondary of another cluster. taken_over: see there; what was here is replaced. upstream: of a primary
-        that is a performance secondary itself. One for performance keeps its own secondaries. A secondary first retains
-        the data that the new primary's history lacks."""
+        """Become a secondary of `site`, whose data replaces this cluster's.
+
+        A secondary first retains the data that the new primary's history lacks. A performance secondary keeps its DR
+        secondaries.
+
+        taken_over: the batch that adopts the primary's keys.
+        upstream: set if the primary is itself a performance secondary.
+        """
         async with self._promotion:
             if taken_over.puts and self._keeps_replicas(mode):
                 raise FailedPrecondition(
-                    "that primary has other keys, and this cluster's own secondaries cannot follow it there: disable"
-                    " dr/primary here first, and invite them again afterwards"
+                    "the new primary has different keys, so this cluster's DR secondaries cannot follow:"
+                    " disable dr/primary here first, and activate them again afterwards"
                 )
             if (part := self._standings.following) is not None:
                 await self._detach()
@@ -160,7 +164,7 @@ class Transitions(Secondaries):
             upstream=upstream,
         )
         before, following = self._standings.current, self._standings.following
-        if following is not None:  # until the new primary has said otherwise
+        if following is not None:  # until the new primary reports its own setting
             standing = replace(standing, stop_writes_after_s=following.stop_writes_after_s)
         if before is not None and self._keeps_replicas(mode):
             standing = ReplicationState(
@@ -173,11 +177,11 @@ class Transitions(Secondaries):
         bookmark = self._receiver.bookmark if self._standings.secondary else None
         usable = not taken_over.puts and (bookmark is None or bookmark.usable)
         puts[BOOKMARK_KEY] = Put(BOOKMARK_KEY, encode(Bookmark(epoch="", usable=usable, restored_at=restored_at)))
-        kept = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
-        return await self._store(standing, Batch(puts=kept, deletes=taken_over.deletes))
+        final_puts = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
+        return await self._store(standing, Batch(puts=final_puts, deletes=taken_over.deletes))
 
     async def forget_primary(self, mode: Mode) -> ReplicationState:
-        """Be a secondary that waits to be given a primary. An unfinished copy is rolled back."""
+        """Detach this secondary from its primary. An unfinished copy is rolled back."""
         async with self._promotion:
             self._secondary(mode)
             return await self._detach()
@@ -193,8 +197,9 @@ class Transitions(Secondaries):
         return standing
 
     async def promote(self, mode: Mode = Mode.DR, *, force: bool) -> ReplicationState:
-        """Be the primary. Where a copy is under way, the state before it is what counts. force: although that is none
-        that the present primary had."""
+        """Promote this secondary. An unfinished copy is rolled back. force: promote even if the data is from an earlier
+        primary.
+        """
         async with self._promotion:
             _, part = self._secondary(mode)
             self._held(part, force=force)
@@ -205,7 +210,7 @@ class Transitions(Secondaries):
             return await self._become_primary(synced_ms)
 
     async def go_on_promoting(self) -> None:
-        """Bring a promotion to its end that another leader has begun, or this one before it failed."""
+        """Finish a promotion that was interrupted, on this or another leader."""
         async with self._promotion:
             if (part := self._standings.following) is not None and part.promoting:
                 await self._become_primary()
@@ -217,7 +222,7 @@ class Transitions(Secondaries):
         return self._runtime.now_ms() - int(self._receiver.lag_s * 1000)
 
     def _held(self, part: ReplicationState, *, force: bool) -> ConsistentPoint:
-        """What can be promoted here. Raises FailedPrecondition when there is nothing."""
+        """Return the state that a promotion would use. Raise FailedPrecondition if there is none."""
         restored_at = self._raft.state.restored_at
         bookmark = self._receiver.bookmark or Bookmark(epoch="", usable=True, restored_at=restored_at)
         if not bookmark.usable:
@@ -225,13 +230,13 @@ class Transitions(Secondaries):
         held = bookmark.held(restored_at)
         if held.epoch != part.epoch.id and not force:
             raise FailedPrecondition(
-                "this secondary has nothing yet of what its present primary wrote: its state is an older one. Let the"
-                " copy end if the primary can be reached. To go on with the older state, add force"
+                "this secondary has data only from an earlier primary. If the current primary is reachable,"
+                " let the copy finish. To promote with the older data, add force"
             )
         return held
 
     async def _become_primary(self, synced_ms: int | None = None) -> ReplicationState:
-        """Once it is stored that this cluster is promoted: from then on nothing that was on its way counts."""
+        """Complete a promotion. `promoting` must already be stored, which invalidates in-flight replication batches."""
         standing = self._standings.current
         part = None if standing is None else standing.following
         assert standing is not None
@@ -243,30 +248,33 @@ class Transitions(Secondaries):
         promotion = Promotion(held.revision, now_ms, synced_ms or now_ms, await self._gaps(mode))
         former = () if part.primary is None else (_former(part.primary, now_ms, mode),)
         since_ms = held.requests_since_ms
-        left = [one for one in part.siblings if mode is Mode.DR or one.mode is mode]
-        secondaries = {one.id: one for one in (*left, *standing.secondaries, *former)}
-        own = () if part is standing else standing.epochs  # who followed those goes on with these
-        followed = {one.id for one in part.epochs}
-        *earlier, new = self._next((*(one for one in own if one.id not in followed), *part.epochs), after=held.revision)
-        made = ReplicationState(
+        siblings = [entry for entry in part.siblings if mode is Mode.DR or entry.mode is mode]
+        secondaries = {entry.id: entry for entry in (*siblings, *standing.secondaries, *former)}
+        own = () if part is standing else standing.epochs  # so that its own secondaries see a successor
+        followed = {entry.id for entry in part.epochs}
+        *earlier, new = self._next(
+            (*(entry for entry in own if entry.id not in followed), *part.epochs), after=held.revision
+        )
+        promoted = ReplicationState(
             role=Role.PRIMARY,
             epochs=(*earlier, replace(new, promotion=promotion)),
             secondaries=tuple(secondaries.values()),
-            invitations=reserve_filters(one for one in part.invitations if one.id not in secondaries),
-            announce_to=tuple(one.id for one in (*former, *left) if secondaries[one.id] is one),
+            invitations=reserve_filters(entry for entry in part.invitations if entry.id not in secondaries),
+            announce_to=tuple(entry.id for entry in (*former, *siblings) if secondaries[entry.id] is entry),
             requests_since_ms=self._raft.cluster_time_ms if since_ms is None else since_ms,
             upstream=part.upstream,
         )
-        made = self._with_fence(made, part.stop_writes_after_s or standing.stop_writes_after_s)
+        promoted = self._with_fence(promoted, part.stop_writes_after_s or standing.stop_writes_after_s)
         state = self._raft.state
         above = Replicated((), state.last_revision + EPOCH_REVISIONS, state.restored_at)
-        stored = await self._store(made, Batch(deletes=(BOOKMARK_KEY,), replicated=above))
-        _log.warning("replication_promoted", epoch=made.epoch.number, revision=held.revision, went_back=held.behind)
+        stored = await self._store(promoted, Batch(deletes=(BOOKMARK_KEY,), replicated=above))
+        _log.warning("replication_promoted", epoch=promoted.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
 
     def _with_fence(self, primary: ReplicationState, stop_writes_after_s: int) -> ReplicationState:
-        """Return a new primary's standing with the setting it inherits. A 0.2.0 leader would then accept no writes
-        until a secondary follows, so this needs the feature level."""
+        """Return a new primary's state with the inherited fencing limit. This needs feature level 2, because a 0.2.0
+        leader would reject writes until a secondary follows.
+        """
         if not stop_writes_after_s or self._raft.state.feature_level < FeatureLevel.V0_3:
             return primary
         return replace(primary, stop_writes_after_s=stop_writes_after_s, awaiting_secondary=True)
@@ -299,22 +307,23 @@ class Transitions(Secondaries):
         await undo.roll_back(self._raft.state, self._receiver.bookmark, self._commit)
 
     def check_whole(self) -> None:
-        """Raise Unavailable on a secondary while a copy is under way: what belongs together may not fit."""
+        """Raise Unavailable on a secondary during a copy, when related records may be inconsistent."""
         bookmark = self._receiver.bookmark
         if self._standings.secondary and bookmark is not None and not bookmark.whole:
             raise Unavailable(
-                "this secondary is being sent a copy of its primary's state: try again in a moment. If the primary is"
-                " lost, `promote`, `update-primary` and `disable` work with an operation token, without -performance"
+                "this secondary is receiving a copy of its primary's data: retry shortly. If the primary is"
+                " lost, `promote`, `update-primary` and `disable` work with an operation token, without"
+                " -performance"
             )
 
     async def _outwait(self, standing: ReplicationState) -> None:
-        """Wait until the old primary takes no writes any more, where it was to stop without this secondary."""
+        """Wait until fencing has stopped the old primary, if fencing is configured."""
         if standing.stop_writes_after_s:
             left_s = self._reporter.silence(promotion_delay_s(standing.stop_writes_after_s))
             if left_s > OUTWAIT_S_MAX:
                 raise Unavailable(
-                    f"the old primary may take writes for another {left_s:.0f} s, which would be lost: promote this"
-                    " cluster again then",
+                    f"the old primary may accept writes for another {left_s:.0f} s, which this cluster would"
+                    " not receive: retry the promotion after that time",
                     retry_after_ms=int(left_s * 1000),
                 )
             _log.info("promotion_waits", seconds=left_s)
@@ -323,18 +332,19 @@ class Transitions(Secondaries):
     # Superseded
 
     async def superseded(self, site: Site, theirs: Sequence[Epoch], name: str, mode: Mode = Mode.DR) -> None:
-        """Another cluster was promoted: stop writing, and follow it once what it has not got was put away. Raises
-        FailedPrecondition when it was promoted apart from this one."""
+        """Stop accepting writes because another cluster was promoted. This cluster follows it after retaining unsent
+        data. Raise FailedPrecondition if the two were promoted independently.
+        """
         standing = self._standings.current
         if standing is None:
-            raise FailedPrecondition("this cluster does not replicate (any more)")
+            raise FailedPrecondition("replication is not enabled on this cluster")
         part = standing.part(mode) or standing
-        verdict = epochs.compare(part.epochs, theirs)
-        if verdict is EpochRelation.SAME and part.role is Role.SECONDARY:
+        relation = epochs.compare(part.epochs, theirs)
+        if relation is EpochRelation.SAME and part.role is Role.SECONDARY:
             return
-        if verdict is not EpochRelation.NEWER:
+        if relation is not EpochRelation.NEWER:
             raise FailedPrecondition(
-                "the two clusters were promoted apart from each other: look which one has the data that counts, and"
+                "the two clusters were promoted independently: decide which has the authoritative data, and"
                 " demote the other"
             )
         after = epochs.began_after(part.epoch.id, theirs)
@@ -347,8 +357,8 @@ class Transitions(Secondaries):
             stop_writes_after_s=part.stop_writes_after_s,
             upstream=part.upstream,
         )
-        made = replace(standing, upstream=ended) if part is standing.upstream else ended
-        await self._store(made, self._fence(mode))
+        updated = replace(standing, upstream=ended) if part is standing.upstream else ended
+        await self._store(updated, self._fence(mode))
         _log.warning("replication_superseded", by=site.name, epoch=theirs[-1].number, after=after)
 
     async def put_away(self) -> None:
@@ -385,19 +395,21 @@ class Transitions(Secondaries):
         _log.warning("replication_kept_unsent", records=count)
 
     async def forget_unsent(self) -> None:
-        """Drop what was put away."""
+        """Delete the retained unsent data."""
         await self._commit(Batch(deletes=tuple(unsent.keys(self._raft.state))))
 
     async def announced(self, names: Sequence[str]) -> None:
-        """Secondaries know that this cluster was promoted."""
+        """Record that these secondaries know of this cluster's promotion."""
         standing = self._primary()
         now_ms = self._runtime.now_ms()
-        secondaries = tuple(replace(one, since_ms=now_ms) if one.id in names else one for one in standing.secondaries)
-        announce_to = tuple(one for one in standing.announce_to if one not in names)
+        secondaries = tuple(
+            replace(entry, since_ms=now_ms) if entry.id in names else entry for entry in standing.secondaries
+        )
+        announce_to = tuple(entry for entry in standing.announce_to if entry not in names)
         await self._store(replace(standing, secondaries=secondaries, announce_to=announce_to))
 
     async def primary_says(self, said: wire.Reported) -> None:
-        """The primary has other nodes, epochs, secondaries, or another rule about writes, than was known."""
+        """Store changes in the primary's nodes, epochs, secondaries and fencing limit."""
         standing = self._standings.current
         part = None if standing is None else standing.following
         if standing is None or part is None or part.primary is None or part.primary.cluster_id != said.site.cluster_id:
@@ -420,9 +432,9 @@ class Transitions(Secondaries):
 
 def _not_usable() -> FailedPrecondition:
     return FailedPrecondition(
-        "this secondary never had a whole copy of its primary's state: see `holdfast operator replication status`. If"
-        " the primary is lost, this cluster has no data to serve: give it another primary with `update-primary`, or"
-        " empty the nodes' data folders and restore a snapshot"
+        "this secondary never had a complete copy of its primary's data: see `holdfast operator replication"
+        " status`. If the primary is lost, this cluster has no data to serve: give it another primary with"
+        " `update-primary`, or empty the nodes' data directories and restore a snapshot"
     )
 
 

@@ -1,5 +1,6 @@
-"""What a copy replaces is kept until the state is of one moment again. So a secondary whose primary is lost while it is
-copied can go back to the state that it had, and be promoted with that."""
+"""Undo data: the records that a copy replaces, kept until the state is consistent again. A secondary that loses its
+primary during a copy can roll back and be promoted.
+"""
 
 from __future__ import annotations
 
@@ -19,18 +20,18 @@ _NAME_BYTES = 16
 _REVISION_BYTES = 8
 
 BATCH_BYTES, BATCH_RECORDS = 1024 * 1024, 5000
-"""How much is written at a time, less the last record."""
+"""The approximate limits of one batch."""
 
 
 class Replaced(msgspec.Struct, frozen=True, array_like=True):
-    """A record before a copy; None where there was none."""
+    """A record as it was before the copy. stored: None if it did not exist."""
 
     key: bytes
     stored: bytes | None
 
 
 def undo_records(state: StateMachine, changes: Iterable[Change]) -> Iterator[list[Put]]:
-    """What stores the records that these changes replace, as far as it was not stored before; in batches."""
+    """Yield batches of undo records for the keys that these changes affect and that have none yet."""
     puts: dict[bytes, Put] = {}
     size = 0
     for change in changes:
@@ -76,13 +77,14 @@ async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Call
 
 
 def restoring_changes(state: StateMachine) -> tuple[list[Change], list[bytes]]:
-    """Changes that bring some replaced records back, and the keys under which these were kept, to be deleted in the
-    same batch. None when all are back. Raises Corruption."""
+    """Return one batch of changes that restore replaced records, and the keys of the undo records to delete with it.
+    Both lists are empty when the rollback is complete. Raises Corruption.
+    """
     changes: list[Change] = []
     names: list[bytes] = []
     size = 0
     for name, stored in state.stored_after(_PREFIX, successor(_PREFIX)):
-        replaced = decode_record(stored[_REVISION_BYTES:], Replaced, "what a copy replaced")
+        replaced = decode_record(stored[_REVISION_BYTES:], Replaced, "an undo record")
         names.append(name)
         if replaced.stored is None:
             changes.append(Change(0, (), (replaced.key,)))
@@ -96,10 +98,10 @@ def restoring_changes(state: StateMachine) -> tuple[list[Change], list[bytes]]:
 
 
 def names(state: StateMachine) -> list[bytes]:
-    """Some of the keys under which records are kept, to be deleted once the state is of one moment."""
-    found: list[bytes] = []
+    """Return the keys of up to one batch of undo records."""
+    keys: list[bytes] = []
     for name, _ in state.stored_after(_PREFIX, successor(_PREFIX)):
-        found.append(name)
-        if len(found) >= BATCH_RECORDS:
+        keys.append(name)
+        if len(keys) >= BATCH_RECORDS:
             break
-    return found
+    return keys

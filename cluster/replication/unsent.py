@@ -82,7 +82,7 @@ async def put_away(
 
     for scanned, (key, stored) in enumerate(state.stored_between(first, end)):
         if scanned % READ_AT_ONCE == 0:
-            await asyncio.sleep(0)  # the event loop has other work, too
+            await asyncio.sleep(0)  # yield to the event loop
         if state.revision_of(stored) > fork.after or not received.has(key):
             await reserve(len(key) + len(stored))
             records.append((key, stored))

@@ -1,5 +1,6 @@
-"""What clusters ask each other, as msgpack. Each question has the asking cluster's epochs: who was superseded learns it
-with the first answer."""
+"""The msgpack messages between clusters. Requests carry the sender's epoch, so a superseded cluster finds out from the
+first response.
+"""
 
 from __future__ import annotations
 
@@ -34,10 +35,12 @@ PULL, COMPARE, READ, REPORT, SUPERSEDE, PROPOSE = (
 
 
 class LogPosition(msgspec.Struct, frozen=True, array_like=True):
-    """A place in the primary's log, and how far its revisions had come.
+    """A position in the primary's log, with the revision at that position.
 
-    restored_at: see ConsensusStatus. lineage: which recoveries from a lost quorum the primary descends from.
-    feature_level: the primary's, which its secondaries follow."""
+    restored_at: as in ConsensusStatus.
+    lineage: identifies the primary's recoveries from a lost quorum.
+    feature_level: the primary's, which its secondaries follow.
+    """
 
     index: Count
     digest: bytes
@@ -54,7 +57,7 @@ class SecondaryRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Pull(SecondaryRequest, frozen=True):
-    """What follows this place? wait_ms: how long to wait for it. extent: the one that the secondary has; see Pulled."""
+    """Requests the changes after a log position. wait_ms: the long-poll time. extent: the secondary's, as in Pulled."""
 
     secondary: str
     epoch: str
@@ -73,12 +76,18 @@ class FilterChange(msgspec.Struct, frozen=True):
 
 
 class Pulled(msgspec.Struct, frozen=True):
-    """changes: in their order; those of many entries. at: the last of these. head: the newest entry there is.
-    unknown: the place is not on this log, or too far behind: copy. leads: whether this node leads its cluster.
-    total: what all replicated records amount to at `at`; empty where that is not known.
-    extent: stands for what the secondary gets; another one than before: compare.
-    sent_ms: by the wall clock of the primary.
-    filter_change: leads from the secondary's extent to `extent`; None if it has to compare everything."""
+    """The response to Pull.
+
+    changes: the changes of consecutive entries, in order.
+    at: the last of those entries.
+    head: the node's latest log index.
+    unknown: the requested position is not in this log or is too old, so the secondary must copy.
+    leads: whether the responding node is the leader.
+    total: the checksum of all replicated records at `at`; empty if not computed.
+    extent: identifies the keys that the secondary receives. When it changes, the secondary must compare.
+    sent_ms: the primary's wall-clock time.
+    filter_change: leads from the secondary's extent to `extent`; None if it has to compare everything.
+    """
 
     at: LogPosition
     head: Count
@@ -92,10 +101,11 @@ class Pulled(msgspec.Struct, frozen=True):
 
 
 class Compare(SecondaryRequest, frozen=True):
-    """The digests of the ranges after a key, of a state that has at least applied `index`.
-    shared_epoch: the id of the epoch that the secondary expects the shared data to be from; empty from 0.2.0.
+    """Requests the digests of the ranges after a key, from a node that has applied at least `index`.
 
-    retained_after: also send a page of retained keyrings, after this cursor; empty for the first page."""
+    shared_epoch: the ID of the epoch that the secondary expects the shared data to be from; empty from 0.2.0.
+    retained_after: also send a page of retained keyrings, after this cursor; empty for the first page.
+    """
 
     secondary: str
     epoch: str
@@ -106,9 +116,14 @@ class Compare(SecondaryRequest, frozen=True):
 
 
 class Compared(msgspec.Struct, frozen=True):
-    """at: the place of the state that was read. end: whether there is nothing after the last range. keyring: as all
-    clusters have it, and its revision. retained: retained keyrings, in the same form. retained_next: the cursor of
-    their next page, if there is one."""
+    """The response to Compare.
+
+    at: the position of the state that was read.
+    end: whether no records follow the last range.
+    keyring: the revision and the shared form of the keyring.
+    retained: retained keyrings, in the same form.
+    retained_next: the cursor of their next page, if there is one.
+    """
 
     at: LogPosition
     ranges: tuple[Range, ...]
@@ -121,8 +136,7 @@ class Compared(msgspec.Struct, frozen=True):
 
 
 class Read(SecondaryRequest, frozen=True):
-    """The records after a key and up to another; empty: to the last. index: see Compare.
-    shared_epoch: see Compare."""
+    """Requests the records after `after`, up to `until` (empty: to the end). index, shared_epoch: as in Compare."""
 
     secondary: str
     epoch: str
@@ -133,7 +147,7 @@ class Read(SecondaryRequest, frozen=True):
 
 
 class Records(msgspec.Struct, frozen=True):
-    """complete: whether these are all; otherwise ask on from the last one."""
+    """The response to Read. complete: false if more records follow the last one."""
 
     at: LogPosition
     records: tuple[Stored, ...]
@@ -141,7 +155,7 @@ class Records(msgspec.Struct, frozen=True):
 
 
 class Propose(SecondaryRequest, frozen=True):
-    """A write of a performance secondary. Its batch is of data that clusters share."""
+    """Asks the primary to commit a secondary's batch."""
 
     secondary: str
     epoch: str
@@ -150,8 +164,10 @@ class Propose(SecondaryRequest, frozen=True):
 
 
 class Proposed(msgspec.Struct, frozen=True):
-    """The outcome: at which revision it was applied, or the key that conflicted, or what was recorded of the request.
-    revision: how far the secondary must come to know why."""
+    """The response to Propose: the applied revision, the conflicting key, or the recorded response of a duplicate.
+
+    revision: the revision that the secondary must reach to observe that outcome.
+    """
 
     revision: Count
     applied: Count = 0
@@ -169,10 +185,14 @@ class Released(msgspec.Struct, frozen=True):
 
 
 class Report(msgspec.Struct, frozen=True):
-    """How a secondary is, once a second to every node of its primary. echo: the stamp of the last answer that it got
-    from this node; the primary's contact is as old as that. heirs: see Secondary.
-    canary: the latest of the primary's that it has. supported_level: the highest feature level that all its nodes and
-    its own secondaries support; 0 if that is unknown. Release 0.2.0 omits it."""
+    """A secondary's status, sent to every node of its primary once per second.
+
+    echo: the stamp of this node's last response, which dates the contact by the primary's clock.
+    heirs: as in Secondary.
+    canary: the latest canary that the secondary has.
+    supported_level: the highest feature level that all its nodes and its own secondaries support; 0 if that is unknown.
+        Release 0.2.0 omits it.
+    """
 
     secondary: str
     epochs: tuple[Epoch, ...]
@@ -189,10 +209,15 @@ class Report(msgspec.Struct, frozen=True):
 
 
 class Reported(msgspec.Struct, frozen=True):
-    """stamp: to be sent back with the next report. epochs, site, upstream: of the primary. head: the newest entry there
-    is. siblings: the other secondaries.
+    """The response to Report.
+
+    stamp: to be echoed in the next report.
+    epochs, site, upstream: the primary's.
+    head: the node's latest log index.
+    siblings: the other secondaries.
     replicated: the revision that all secondaries have reached; 0 from 0.2.0.
-    reserved_filters: the filters for ids that have no secondary at present."""
+    reserved_filters: the filters for IDs that currently have no secondary.
+    """
 
     stamp: float
     epochs: tuple[Epoch, ...]
@@ -206,7 +231,7 @@ class Reported(msgspec.Struct, frozen=True):
 
 
 class Supersede(msgspec.Struct, frozen=True):
-    """A cluster that was promoted informs its old primary: from now on it is a secondary of `site`, by this name."""
+    """Announces a promotion: the receiver becomes a secondary of `site`, with the ID `secondary`."""
 
     epochs: tuple[Epoch, ...]
     site: Site
@@ -215,7 +240,7 @@ class Supersede(msgspec.Struct, frozen=True):
 
 
 class Accepted(msgspec.Struct, frozen=True):
-    """The old primary has understood, and writes no more."""
+    """The response to Supersede: the receiver has stopped accepting writes."""
 
 
 M = TypeVar("M", bound=msgspec.Struct)
@@ -224,12 +249,12 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 def encode(message: msgspec.Struct) -> bytes:
-    """A question or an answer as it travels."""
+    """Encode a request or response."""
     if isinstance(message, SecondaryRequest):
         message = msgspec.structs.replace(message, supported_level=NEWEST_LEVEL.value)
     return _encoder.encode(message)
 
 
 def decode(payload: bytes, form: type[M]) -> M:
-    """One that came. Raises InvalidArgument."""
-    return decode_message(payload, form, "a message of another cluster")
+    """Decode a request or response. Raises InvalidArgument."""
+    return decode_message(payload, form, "a message from another cluster")

@@ -1,1 +1,1 @@
-"""How a cluster is let in as a secondary: the token, and the one call that uses it."""
+"""The parts of replication that need keys or the API: activation, filters, promotion, status and metrics."""

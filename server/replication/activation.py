@@ -99,10 +99,10 @@ def _ask(address: str, context: ssl.SSLContext, asked: ActivationRequest) -> Act
         raise Unavailable(str(error)) from None
     status, text = response.status, response.body
     try:
-        found = json.loads(text)
+        body = json.loads(text)
         if status == 200:
-            return msgspec.msgpack.decode(base64.b64decode(found["data"]["answer"]), type=ActivationResponse)
-        message = "; ".join(found["errors"])
+            return msgspec.msgpack.decode(base64.b64decode(body["data"]["answer"]), type=ActivationResponse)
+        message = "; ".join(body["errors"])
     except (ValueError, KeyError, TypeError, *MALFORMED):
         raise Unavailable(f"the response is not an activation response (HTTP status {status})") from None
     raise _refusal(status, message)

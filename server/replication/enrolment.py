@@ -1,4 +1,4 @@
-"""A cluster becomes a secondary: what both sides do, and the one call between them."""
+"""Activation of a secondary, on both the primary and the secondary."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from holdfast.storage.keyring import KEY_BYTES, split_link
 from holdfast.storage.transaction import Transaction
 
 KEY_PATH = "cluster/replication/activation-key"
-"""Where a cluster keeps the private key that a token for it alone is used with."""
+"""The storage path of the private key that redeems a token bound to this cluster."""
 
 COMMIT_S = 10.0
 
@@ -38,7 +38,7 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class Enrolment:
-    """See the module. api_authority: the CA of the nodes' API ports, PEM."""
+    """Issues and redeems secondary tokens. api_authority: the PEM CA certificate of the nodes' API ports."""
 
     def __init__(
         self,
@@ -59,11 +59,13 @@ class Enrolment:
         self._check_members = check_members
         self._runtime = runtime
 
-    # The primary
+    # Primary
 
     async def invite(self, name: str, *, ttl_s: int, mode: Mode, public_key: str) -> str:
-        """A token that lets a secondary in, once. public_key: as `public_key` gives it, for the cluster that alone may
-        use the token; empty for any."""
+        """Return a single-use secondary token.
+
+        public_key: the result of `public_key` on the only cluster that may use the token; empty for any cluster.
+        """
         key = _decoded(public_key) if public_key.strip() else b""
         secret = await self._replication.transitions.invite(name, ttl_s=ttl_s, mode=mode, public_key=key)
         site = self._replication.site()
@@ -73,14 +75,20 @@ class Enrolment:
         )
 
     async def admit(self, request: str) -> tuple[Secondary, str]:
-        """A new secondary comes with its token. It gets the root key once, encrypted to the key that it made for it.
-        Returns the answer, too."""
-        asked = activation.unpack(request)
-        certificates(asked.site.authority.encode())  # one that is none would keep the others' from being trusted
-        check_secondary_level(asked.supported_level, self._raft.state.feature_level)
-        _ = self._seal.barrier  # raises Sealed before the token is used up
+        """Redeem a new secondary's token. Return the secondary and the response, which contains the root key encrypted
+        to the secondary's public key.
+        """
+        activation_request = activation.unpack(request)
+        certificates(activation_request.site.authority.encode())  # an invalid CA would break the whole trust bundle
+        check_secondary_level(activation_request.supported_level, self._raft.state.feature_level)
+        _ = self._seal.barrier  # raises Sealed before the token is consumed
         admit = self._replication.transitions.admit
-        secondary = await admit(asked.secret, asked.key.public_key, asked.site, asked.mode)
+        secondary = await admit(
+            activation_request.secret,
+            activation_request.key.public_key,
+            activation_request.site,
+            activation_request.mode,
+        )
         await self._seal.refresh()
         keyring = self._seal.barrier.keyring
         site, standing = self._replication.site(), self._replication.standings.current
@@ -89,19 +97,23 @@ class Enrolment:
         assert record is not None, "the node is unsealed"
         root_key = self._seal.with_root_key(
             lambda root_key: wrap(
-                keyring.shared_key(root_key), asked.key, giver=site.cluster_id, receiver=asked.site.cluster_id
+                keyring.shared_key(root_key),
+                activation_request.key,
+                giver=site.cluster_id,
+                receiver=activation_request.site.cluster_id,
             )
         )
         exported = self._seal.with_root_key(lambda key: keyring.export_keys(key, self._runtime.random_bytes))
         stored = split_link(record.value)[1]
-        answer = ActivationResponse(root_key, stored, standing.epochs, site, secondary.id, standing.upstream, exported)
-        return secondary, activation.pack(answer)
+        response = ActivationResponse(
+            root_key, stored, standing.epochs, site, secondary.id, standing.upstream, exported
+        )
+        return secondary, activation.pack(response)
 
-    # The secondary
+    # Secondary
 
     async def public_key(self) -> str:
-        """Make a key for the next activation. Returns its public half, by which a token can be made for this cluster
-        alone."""
+        """Generate a key pair for the next activation, and return the public key."""
         private_key = self._runtime.random_bytes(KEY_BYTES)
         txn = Transaction(self._consensus, self._seal.barrier)
         txn.put(KEY_PATH, private_key)
@@ -112,7 +124,9 @@ class Enrolment:
         return base64.b64encode(pending.request.public_key).decode()
 
     async def follow(self, token: SecondaryToken, mode: Mode, address: str = "") -> ReplicationState:
-        """Use the token, take over the keys, and follow. address: of the primary's API, in place of the token's."""
+        """Redeem the token, adopt the primary's keys and become its secondary. address: overrides the token's API
+        addresses.
+        """
         if address.strip():
             token = msgspec.structs.replace(token, addresses=(_api_address(address),))
         supported_level = await self._check_members()
@@ -124,24 +138,26 @@ class Enrolment:
             random_bytes=self._runtime.random_bytes,
             private_key=private_key,
         )
-        asked = ActivationRequest(token.secret, pending.request, site, mode, supported_level)
+        request = ActivationRequest(token.secret, pending.request, site, mode, supported_level)
 
         def say(problem: str) -> None:
             _log.warning("primary_not_reached", message=problem)
 
-        given = await asyncio.to_thread(activation.activate, token, asked, say=say)
-        shared_key = pending.open(given.root_key, giver=token.cluster_id)
+        response = await asyncio.to_thread(activation.activate, token, request, say=say)
+        shared_key = pending.open(response.root_key, giver=token.cluster_id)
         keys = await taken_over(
             self._raft,
             self._seal,
-            keyring=given.keyring,
+            keyring=response.keyring,
             shared_key=shared_key,
-            exported_keys=given.exported_keys,
+            exported_keys=response.exported_keys,
             mode=mode,
             random_bytes=self._runtime.random_bytes,
         )
         transitions = self._replication.transitions
-        standing = await transitions.follow(given.site, given.epochs, given.secondary_id, keys, mode, given.upstream)
+        standing = await transitions.follow(
+            response.site, response.epochs, response.secondary_id, keys, mode, response.upstream
+        )
         await self._seal.refresh()
         return standing
 
@@ -153,14 +169,14 @@ def _decoded(public_key: str) -> bytes:
         key = b""
     if len(key) != KEY_BYTES:
         raise InvalidArgument(
-            "secondary_public_key is not what generate-public-key gives: copy the whole of it",
+            "secondary_public_key is invalid: pass the complete value that generate-public-key returned",
             field="secondary_public_key",
         )
     return key
 
 
 def _api_address(text: str) -> str:
-    """An address as people write it, as host:port."""
+    """Normalize a URL or address to host:port."""
     bare = text.strip().removeprefix("https://").rstrip("/")
     try:
         parse_address(bare)

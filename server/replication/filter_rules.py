@@ -151,7 +151,7 @@ def _with_rules(chosen: Filter, layout: Layout) -> Filter:
     without = {layout.namespace_container, layout.mount_containers[""]}
     for path, container in layout.mount_containers.items():
         wholly_allowed = chosen.allow and path.startswith(named)
-        if not wholly_allowed and any(one.startswith(path) for one in (*chosen.paths, *named)):
+        if not wholly_allowed and any(listed.startswith(path) for listed in (*chosen.paths, *named)):
             without.add(container)
     closed = (target for target in layout.targets if target.container in without and not target.local)
     within = {target.prefix for target in closed if target.prefix not in excluded}
@@ -167,7 +167,9 @@ def _with_change(new: Filter, old: Filter, layout: Layout) -> Filter:
     """Return `new` with what a secondary that has applied `old` must copy."""
     before, after = _extent(old), _extent(new)
     added: list[bytes] = []
-    for prefix in sorted(one.prefix for one in layout.targets if after.has(one.prefix) and not before.has(one.prefix)):
+    for prefix in sorted(
+        target.prefix for target in layout.targets if after.has(target.prefix) and not before.has(target.prefix)
+    ):
         if not added or not prefix.startswith(added[-1]):  # a namespace includes its mounts
             added.append(prefix)
     return replace(new, base=before.name, added=tuple(added))

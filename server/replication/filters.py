@@ -32,7 +32,7 @@ EVERY_S = 2.0
 
 
 class PathFilters:
-    """For the leader of the primary. barrier: returns the open barrier; raises Sealed."""
+    """Manages the filters on the leader of a primary. barrier: returns the barrier or raises Sealed."""
 
     def __init__(self, replication: Replication, consensus: Consensus, barrier: Callable[[], Barrier]) -> None:
         self._replication = replication
@@ -48,7 +48,9 @@ class PathFilters:
         targets = {target.path: target for target in layout.targets}
         wanted = tuple(dict.fromkeys(path.strip().strip("/") + "/" for path in paths))
         if any(path not in targets and (allow or path not in old.paths) for path in wanted):
-            raise InvalidArgument("paths must be those of mounts or namespaces, as they are listed", field="paths")
+            raise InvalidArgument(
+                "paths must contain only mounts or namespaces, spelled as they are listed", field="paths"
+            )
         named = tuple(targets[path].prefix for path in wanted if path in targets)
         new = replace_filter(old, Filter(allow=allow, named=named, paths=() if allow else wanted), layout)
         new = await self._for_feature_level(new)
@@ -58,11 +60,11 @@ class PathFilters:
 
     async def shown(self, name: str) -> dict[str, Any]:
         """Return the filter of a secondary as the API shows it. Raises NotFound."""
-        found = self._filter_of(name)
+        stored = self._filter_of(name)
         by_prefix = {target.prefix: target.path for target in (await self._layout()).targets}
-        named = [by_prefix.get(prefix, "(gone)") for prefix in found.named]
-        paths = [*found.paths, *(path for path in named if path not in (*found.paths, "(gone)"))]
-        return {"mode": "allow" if found.allow else "deny", "paths": paths if found.paths else named}
+        named = [by_prefix.get(prefix, "(gone)") for prefix in stored.named]
+        paths = [*stored.paths, *(path for path in named if path not in (*stored.paths, "(gone)"))]
+        return {"mode": "allow" if stored.allow else "deny", "paths": paths if stored.paths else named}
 
     async def recipients(self, path: str) -> list[str]:
         """Return the secondaries, of either kind, that receive the data of the mount at this path."""
@@ -70,7 +72,11 @@ class PathFilters:
         prefix = next((target.prefix for target in (await self._layout()).targets if target.path == path), None)
         if standing is None or prefix is None:
             return []
-        return [one.id for one in standing.secondaries if extent_of(one.mode, one.filter).has(prefix)]
+        return [
+            secondary.id
+            for secondary in standing.secondaries
+            if extent_of(secondary.mode, secondary.filter).has(prefix)
+        ]
 
     async def step(self) -> float:
         """Adapt the filters to changes that `amend` did not see, such as a restore, and prune their rules."""
@@ -99,7 +105,10 @@ class PathFilters:
         txn = Transaction(self._consensus, self._barrier())
         before = await load_layout(txn)
         revisions = txn.revisions
-        if any(one.key in tables and one.revision != revisions.get(one.key) for one in batch.preconditions):
+        if any(
+            precondition.key in tables and precondition.revision != revisions.get(precondition.key)
+            for precondition in batch.preconditions
+        ):
             # Based on an outdated table. It is still proposed, because a retry must get its recorded response.
             return replace(batch, preconditions=(*batch.preconditions, Precondition(STANDING_KEY, 0))), filters
         try:
@@ -116,14 +125,14 @@ class PathFilters:
         return _with_standing(batch, standing, updated, revision), updated
 
     def _filter_of(self, name: str) -> Filter:
-        found = self._replication.transitions.filter_of(name)
-        if found is None:
-            raise NotFound("there is no performance secondary of this id: see the status")
-        return found
+        stored = self._replication.transitions.filter_of(name)
+        if stored is None:
+            raise NotFound("no performance secondary has this ID: see `holdfast operator replication status`")
+        return stored
 
     def _has_applied(self, name: str, layout: Layout) -> bool:
         standing, heard = self._replication.standings.current, self._replication.source.heard.get(name)
-        if standing is None or all(one.id != name for one in standing.secondaries):
+        if standing is None or all(secondary.id != name for secondary in standing.secondaries):
             return True  # it starts with a copy
         return heard is not None and heard.report.revision >= layout.revision
 
@@ -143,7 +152,10 @@ class PathFilters:
         if self._table_keys is None or self._table_keys[0] != source:
             namespaces = await stored_namespaces(Transaction(self._consensus, barrier))
             scopes = (namespaces.scope(path) or ROOT for path in ("", *namespaces.by_path))
-            self._table_keys = source, frozenset((key, *(barrier.physical(one.shared(MOUNTS_NAME)) for one in scopes)))
+            self._table_keys = (
+                source,
+                frozenset((key, *(barrier.physical(scope.shared(MOUNTS_NAME)) for scope in scopes))),
+            )
         return self._table_keys[1]
 
 

@@ -20,14 +20,18 @@ _PATHS_SHOWN_MAX = 20
 
 @dataclass(frozen=True)
 class Gaps:
-    """paths: of the mounts and namespaces. prefixes: the physical keys that other clusters must retain. They include
-    the tables that name these mounts and namespaces, so that the data stays identifiable if an entry is removed."""
+    """The mounts and namespaces without data.
+
+    paths: their API paths.
+    prefixes: the physical keys that other clusters must retain. They include the tables that name these mounts and
+        namespaces, so that the data stays identifiable if an entry is removed.
+    """
 
     paths: tuple[str, ...]
     prefixes: tuple[bytes, ...]
 
     def warning(self) -> str:
-        """The warning for the operator who promoted the cluster."""
+        """Return the warning for the operator who promoted the cluster."""
         shown = ", ".join(self.paths[:_PATHS_SHOWN_MAX])
         if len(self.paths) > _PATHS_SHOWN_MAX:
             shown += f" and {len(self.paths) - _PATHS_SHOWN_MAX} more"
@@ -39,7 +43,7 @@ class Gaps:
 
 
 async def find_gaps(consensus: Consensus, barrier: Barrier) -> Gaps:
-    """The gaps in the present state."""
+    """Return the gaps in the current state."""
     txn = Transaction(consensus, barrier)
     paths: list[str] = []
     prefixes: set[str] = set()

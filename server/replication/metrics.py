@@ -1,4 +1,4 @@
-"""The replication as a scrape sees it. Labels are names that operators gave."""
+"""Prometheus metrics for replication. Label values are the IDs that operators gave to secondaries."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _BY = ["secondary"]
 
 
 class ReplicationCollector(Collector):
-    """Read off the node at each scrape. A cluster that does not replicate shows nothing."""
+    """Collects the metrics at each scrape. A cluster without replication exports none."""
 
     def __init__(self, replication: Replication, readiness: Readiness, raft: RaftNode, runtime: Runtime) -> None:
         self._replication = replication
@@ -32,7 +32,7 @@ class ReplicationCollector(Collector):
             return
         yield GaugeMetricFamily(
             "holdfast_replication_epoch",
-            "How often a primary has begun, over all clusters.",
+            "The replication epoch, which each promotion increments.",
             value=standing.epoch.number,
         )
         if standing.role is Role.PRIMARY:
@@ -42,17 +42,17 @@ class ReplicationCollector(Collector):
 
     def _of_primary(self) -> Iterator[Metric]:
         connected = GaugeMetricFamily(
-            "holdfast_replication_secondary_connected", "1 when the secondary has reported of late.", labels=_BY
+            "holdfast_replication_secondary_connected", "1 if the secondary has reported recently.", labels=_BY
         )
         entries = GaugeMetricFamily(
-            "holdfast_replication_secondary_lag_entries", "How many log entries it is behind.", labels=_BY
+            "holdfast_replication_secondary_lag_entries", "Replication lag in log entries.", labels=_BY
         )
         seconds = GaugeMetricFamily(
-            "holdfast_replication_secondary_lag_seconds", "How old the state is that it has at least.", labels=_BY
+            "holdfast_replication_secondary_lag_seconds", "Upper bound of the replication lag.", labels=_BY
         )
         canary = GaugeMetricFamily(
             "holdfast_replication_secondary_canary_seconds",
-            "How long the latest canary took there and back, or for how long one is away. Of the leader.",
+            "Round-trip time of the latest canary, or the age of an unacknowledged canary. Leader only.",
             labels=_BY,
         )
         applied = self._raft.status().applied_index
@@ -70,11 +70,11 @@ class ReplicationCollector(Collector):
                     seconds.add_metric([secondary.id], heard.report.lag_ms / 1000 + silent_s)
         yield from (connected, entries, seconds, canary)
         yield CounterMetricFamily(
-            "holdfast_replication_sent_bytes", "Sent to secondaries.", value=self._replication.source.sent_bytes
+            "holdfast_replication_sent_bytes", "Bytes sent to secondaries.", value=self._replication.source.sent_bytes
         )
 
     def _of_secondary(self) -> Iterator[Metric]:
-        """Of the leader, which alone receives."""
+        """Yield a secondary's metrics. Only its leader receives data and has them."""
         receiver = self._replication.receiver
         progress, bookmark = receiver.progress, receiver.current
         if receiver.primary is None:
@@ -86,11 +86,11 @@ class ReplicationCollector(Collector):
                 "1 when the cluster can be promoted: copied, unsealed and checked.",
                 not self._readiness.problems(),
             ),
-            ("lag_entries", "How many entries of the primary's log are missing.", max(0, progress.head - index)),
-            ("copying", "1 while a copy is under way.", progress.state == "copying"),
+            ("lag_entries", "Replication lag in log entries.", max(0, progress.head - index)),
+            ("copying", "1 while a copy is in progress.", progress.state == "copying"),
         ]
         if progress.current_s > float("-inf"):
-            gauges.append(("lag_seconds", "How old the state is that this cluster has at least.", receiver.lag_s))
+            gauges.append(("lag_seconds", "Upper bound of the replication lag.", receiver.lag_s))
         if (result := self._readiness.result) is not None:
             gauges.append(("check_passed", "1 when the latest readiness check passed.", not result.problems))
             gauges.append(("check_timestamp_seconds", "When the latest readiness check ended.", result.checked_at))
@@ -98,7 +98,7 @@ class ReplicationCollector(Collector):
             yield GaugeMetricFamily(f"holdfast_replication_{name}", text, value=float(number))
         for name, text, number in (
             ("received_records", "Records received from the primary.", progress.received),
-            ("received_bytes", "Received from the primary.", receiver.primary.received_bytes),
-            ("repairs", "How often the state differed from the primary's, and was compared.", progress.repaired),
+            ("received_bytes", "Bytes received from the primary.", receiver.primary.received_bytes),
+            ("repairs", "Repairs started because the state differed from the primary's.", progress.repaired),
         ):
             yield CounterMetricFamily(f"holdfast_replication_{name}", text, value=number)

@@ -1,5 +1,8 @@
-"""The token by which the holders of a secondary's shares allow what nobody else can: to promote it, to give it another
-primary, to end the replication. A secondary has no tokens of its own, and its primary's must not decide about it."""
+"""The DR operation token, which authorizes `promote`, `update-primary` and `disable` on a secondary.
+
+It is generated from the secondary's unseal keys, because a DR secondary has no tokens of its own and the primary's
+tokens must not control it.
+"""
 
 from __future__ import annotations
 
@@ -23,18 +26,18 @@ CEREMONY_PATH = "cluster/ceremony/operation-token"
 
 PREFIX = "hfo."
 VALID_MS = 30 * 60 * 1000
-"""For how long it allows something."""
+"""The TTL of an operation token."""
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True):
-    """hash: its SHA-256; it has 230 random bits and more. expires_ms: Unix time in milliseconds."""
+    """A stored token. hash: its SHA-256; the token has at least 230 random bits. expires_ms: Unix milliseconds."""
 
     hash: bytes
     expires_ms: int
 
 
 class OperationTokens:
-    """One at a time; a later one ends it. barrier: the open one; raises Sealed."""
+    """Issues and verifies operation tokens. Only the latest is valid. barrier: returns the barrier or raises Sealed."""
 
     def __init__(self, consensus: Consensus, barrier: Callable[[], Barrier], runtime: Runtime) -> None:
         self._consensus = consensus
@@ -42,17 +45,17 @@ class OperationTokens:
         self._runtime = runtime
 
     async def make(self, txn: Transaction) -> str:
-        """A new token, stored by this transaction."""
+        """Generate a token and store its hash in the transaction."""
         chars = TOKEN_CHARS - len(PREFIX)
         token = PREFIX + base64.urlsafe_b64encode(self._runtime.random_bytes(chars)).decode()[:chars]
         txn.put(PATH, msgspec.msgpack.encode(Stored(_hash(token), self._runtime.now_ms() + VALID_MS)))
         return token
 
     async def check(self, token: str) -> None:
-        """Raises PermissionDenied when it is not the token, or its time is over."""
-        found = await Transaction(self._consensus, self._barrier()).get(PATH)
+        """Raise PermissionDenied if the token is invalid or expired."""
+        record = await Transaction(self._consensus, self._barrier()).get(PATH)
         try:
-            stored = None if found is None else msgspec.msgpack.decode(found, type=Stored)
+            stored = None if record is None else msgspec.msgpack.decode(record, type=Stored)
         except MALFORMED:
             stored = None
         if (
@@ -61,7 +64,7 @@ class OperationTokens:
             or stored.expires_ms < self._runtime.now_ms()
         ):
             raise PermissionDenied(
-                "the operation token is not valid (any more): the holders of this cluster's shares make one with"
+                "the operation token is invalid or expired: generate one from this cluster's unseal keys with"
                 " `holdfast operator generate-root -dr-token`"
             )
 

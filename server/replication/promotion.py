@@ -1,4 +1,4 @@
-"""Promotion as operators see it: its warnings, and the dry run."""
+"""Promotion with its warnings, and the dry run."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class Promoter:
-    """For the leader of a secondary. barrier: returns the open barrier; raises Sealed."""
+    """Promotes a secondary, on its leader. barrier: returns the barrier or raises Sealed."""
 
     def __init__(
         self, replication: Replication, readiness: Readiness, raft: RaftNode, barrier: Callable[[], Barrier]
@@ -41,8 +41,9 @@ class Promoter:
         self._barrier = barrier
 
     async def promote(self, mode: Mode, *, force: bool) -> tuple[ReplicationState, tuple[str, ...]]:
-        """Promote this cluster, and return its new standing and the warnings. Raises FailedPrecondition if the latest
-        readiness check failed, unless `force` is set."""
+        """Promote this cluster, and return its new replication state and the warnings. Raise FailedPrecondition if the
+        latest readiness check failed, unless `force` is set.
+        """
         result = self._readiness.result
         if result is not None and result.problems and self._readiness.copied and not force:
             raise FailedPrecondition(
@@ -60,7 +61,7 @@ class Promoter:
     async def dry_run(self, mode: Mode) -> tuple[dict[str, Any], tuple[str, ...]]:
         """Run the readiness check, and return the report and the warnings that a promotion would give."""
         transitions = self._replication.transitions
-        transitions.promotion_wait_s(mode)  # rejects a cluster that is no such secondary, before the long check
+        transitions.promotion_wait_s(mode)  # fail before the long check if the role or mode is wrong
         result = await self._readiness.check()
         problems = self._readiness.problems()
         warnings, missing = self._fencing_warnings(), list[str]()

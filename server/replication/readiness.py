@@ -33,7 +33,7 @@ _log = structlog.stdlib.get_logger(__name__)
 
 @dataclass(frozen=True)
 class CheckResult:
-    """records: how many were checked. problems: empty if the check passed. checked_at: Unix time."""
+    """The result of a readiness check. problems: empty if the check passed. checked_at: Unix time."""
 
     records: int
     undecryptable: int

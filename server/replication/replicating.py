@@ -1,5 +1,6 @@
-"""What the replication has to do with the rest of a node: what is served, proposed and done while its cluster is a
-secondary. Who does not replicate pays nothing for it."""
+"""Integrates replication with the rest of a node: restricts requests, writes and background jobs according to the
+cluster's role. A cluster without replication has no overhead.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +44,7 @@ MEMBER_S = 5.0
 
 
 class Replicating(Replication):
-    """The replication of one node. proposing: what the node's other parts propose through."""
+    """The replication subsystem of a node. proposing: the consensus that the node's other components write through."""
 
     def __init__(
         self,
@@ -81,16 +82,17 @@ class Replicating(Replication):
                 raise FailedPrecondition(f"{member} runs an older version: upgrade it first") from None
             except HoldfastError as error:
                 raise FailedPrecondition(
-                    f"{member} cannot be asked for its version ({error.message}): start it, or remove it, and try again"
+                    f"cannot query the version of {member} ({error.message}): start or remove that node, and retry"
                 ) from None
         return level
 
     def own_namespaces(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> Step:
-        """The leader's work of making room for the tokens of a secondary in each namespace: the primary that makes a
-        namespace makes that for itself alone. barrier: the open barrier; raises Sealed."""
+        """Return the leader job that creates this cluster's token salt in each namespace. The primary creates only its
+        own when it creates a namespace. barrier: returns the barrier or raises Sealed.
+        """
 
         async def step() -> float:
-            """Make what is missing. A cluster that is promoted goes on with it, for what came last."""
+            """Create the missing salts. This continues after a promotion, for the namespaces that arrived last."""
             standings = self.standings
             serves = standings.current is not None and not standings.closed and standings.whole
             if serves and consensus.leads():
@@ -106,19 +108,19 @@ class Replicating(Replication):
         return step
 
     def path_filters(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> PathFilters:
-        """What performance secondaries get, by paths. barrier: as above."""
+        """Create and install the paths filters. barrier: returns the barrier or raises Sealed."""
         filters = PathFilters(self, consensus, barrier)
         self.amend_filters = filters.amend
         return filters
 
     def govern(self, core: Core, watches: Watches) -> None:
-        """Have the core serve what this cluster may serve. Before `start`."""
+        """Attach the core and the watches, so that the cluster's role restricts them. Call before `start`."""
         self._core, self._watches = core, watches
         connect_watches(self, self._raft, watches)
         forget_after_restores(self._raft, core)
 
     def mounts(self, seal: SealManager, event: Callable[..., None]) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the `sys/replication` mount."""
         paths = ReplicationPaths(
             self,
             readiness=self.readiness,
@@ -133,12 +135,13 @@ class Replicating(Replication):
         return paths.mounts()
 
     def is_secondary(self) -> bool:
-        """Whether this cluster leaves what it shares to another one."""
+        """Return whether another cluster owns the shared data."""
         return self.standings.secondary
 
     def unless_secondary(self, step: Step, *, shared: bool = True) -> Step:
-        """Work that a secondary leaves to its primary. shared: whether it is about data that clusters share; the rest a
-        performance secondary does for itself."""
+        """Wrap a job so that a secondary skips it. If `shared` is false, the job uses only cluster-local data and also
+        runs on a performance secondary.
+        """
 
         async def if_ours() -> float:
             left = self.standings.secondary if shared else self.standings.closed
@@ -147,7 +150,7 @@ class Replicating(Replication):
         return if_ours
 
     def _standing_changed(self) -> None:
-        """This cluster is another thing to others than before."""
+        """Reconfigure the node after a change of the replication state."""
         standings, proposing = self.standings, self._proposing
         proposing.check = None if standings.current is None else self.check
         proposing.check_read = self.check_read if standings.secondary else None

@@ -1,8 +1,9 @@
-"""Secondary tokens: one printable line that lets another cluster in as a secondary, once.
+"""Secondary tokens: single-use, printable tokens that activate another cluster as a secondary.
 
-    hfr1.<base64url of: the parts below in msgpack, and 4 bytes of SHA-256 over them>
+    hfr1.<base64url of: SecondaryToken in msgpack, and 4 bytes of its SHA-256>
 
-Whoever has it within its time can become a secondary, and has all data then. The root key is not in it.
+Anyone who holds an unexpired token can become a secondary and receive all data. The token does not contain the root
+key.
 """
 
 from __future__ import annotations
@@ -18,8 +19,12 @@ TOKEN_CHARS_MAX = 32_768
 
 
 class SecondaryToken(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """cluster_id, cluster_name: the primary's. addresses: API ports of its nodes, host:port. authority: the CA that
-    vouches for them there, PEM."""
+    """The contents of a secondary token.
+
+    cluster_id, cluster_name: identify the primary.
+    addresses: the API addresses of its nodes, as host:port.
+    authority: the PEM CA certificate that verifies those addresses.
+    """
 
     cluster_id: str
     cluster_name: str
@@ -32,12 +37,12 @@ class SecondaryToken(msgspec.Struct, frozen=True, array_like=True, forbid_unknow
 
 
 def encode(token: SecondaryToken) -> str:
-    """The line."""
+    """Return the token in printable form."""
     return printed_token.encode(PREFIX, token)
 
 
 def decode(text: str) -> SecondaryToken:
-    """The token in a line. Raises InvalidArgument when it is not as it was printed; never quotes it."""
+    """Parse a token. Raise InvalidArgument, without quoting the token, if it is malformed."""
     line = "".join(text.split())  # terminals and mail break long lines
     return printed_token.decode(
         line, PREFIX, SecondaryToken, chars_max=TOKEN_CHARS_MAX, what="secondary token", field="token"

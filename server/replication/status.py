@@ -1,4 +1,4 @@
-"""What is shown of the replication, on either side."""
+"""The replication status of a primary or a secondary."""
 
 from __future__ import annotations
 
@@ -16,39 +16,38 @@ from holdfast.proto.errors import Unavailable
 from holdfast.server.replication.readiness import Readiness
 
 SILENT_S = 10.0
-"""A secondary reports once a second: after so long it counts as disconnected."""
+"""A secondary, which reports once per second, counts as disconnected after this long without a report."""
 
 _STATES = {"following": "stream-wals", "copying": "merkle-sync"}
-"""What Vault calls what a secondary does."""
+"""Vault's names for the states of a secondary."""
 
 
 def status_of(
     replication: Replication, readiness: Readiness, consensus: ConsensusStatus, runtime: Runtime, mode: Mode = Mode.DR
 ) -> dict[str, Any]:
-    """This cluster's part, as its leader knows it, as far as it is about secondaries of a kind. Members that Vault has
-    are named as there."""
+    """Return the leader's view of the status of one replication mode. Fields that Vault also has use Vault's names."""
     current = replication.standings.current
     standing = None if current is None else current.part(mode)
     if standing is None:
         return {"mode": "disabled"}
     standing = msgspec.structs.replace(
         standing,
-        secondaries=tuple(one for one in standing.secondaries if one.mode is mode),
-        invitations=tuple(one for one in standing.invitations if one.mode is mode),
+        secondaries=tuple(entry for entry in standing.secondaries if entry.mode is mode),
+        invitations=tuple(entry for entry in standing.invitations if entry.mode is mode),
     )
     site = replication.site()
-    known = {
+    status = {
         "mode": standing.role.value,
         "cluster_id": site.cluster_id,
         "epoch": {"number": standing.epoch.number, "id": standing.epoch.id},
         "stop_writes_after_seconds": standing.stop_writes_after_s,
     }
-    known["has_unsent"] = unsent.exists(replication.receiver.state)
+    status["has_unsent"] = unsent.exists(replication.receiver.state)
     if mode is Mode.DR:
-        known["merkle_root"] = replication.total.now().hex()
+        status["merkle_root"] = replication.total.now().hex()
     if standing.role is Role.PRIMARY:
-        return known | _primary(replication, standing, mode, consensus, runtime)
-    return known | _secondary(replication, standing, runtime) | _readiness(readiness)
+        return status | _primary(replication, standing, mode, consensus, runtime)
+    return status | _secondary(replication, standing, runtime) | _readiness(readiness)
 
 
 def _readiness(readiness: Readiness) -> dict[str, Any]:
@@ -64,15 +63,15 @@ def _readiness(readiness: Readiness) -> dict[str, Any]:
 def _primary(
     replication: Replication, standing: ReplicationState, mode: Mode, consensus: ConsensusStatus, runtime: Runtime
 ) -> dict[str, Any]:
-    shown = [_shown(replication, one, consensus, runtime) for one in standing.secondaries]
+    secondaries = [_shown(replication, entry, consensus, runtime) for entry in standing.secondaries]
     return {
         "state": "running",
         "last_index": consensus.applied_index,
         "last_wal": consensus.applied_index,
         f"last_{mode.value}_wal": consensus.applied_index,
-        "known_secondaries": [one.id for one in standing.secondaries],
-        "secondaries": shown,
-        "invited": [one.id for one in standing.invitations if one.expires_ms > runtime.now_ms()],
+        "known_secondaries": [entry.id for entry in standing.secondaries],
+        "secondaries": secondaries,
+        "invited": [entry.id for entry in standing.invitations if entry.expires_ms > runtime.now_ms()],
         "superseding": ", ".join(standing.announce_to),
         "fenced": _is_fenced(replication),
         "sent_bytes": replication.source.sent_bytes,

@@ -1,4 +1,4 @@
-"""`sys/replication`: this cluster's part in the replication between clusters, shown and changed."""
+"""`sys/replication`: the status and configuration of replication between clusters."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ from holdfast.server.sys.unsent import UnsentPaths
 from holdfast.storage.transaction import Transaction
 
 TTL_S_DEFAULT, TTL_S_MAX = 1800, 86_400
-"""How long a secondary token can be used, in seconds."""
+"""The default and maximum TTL of a secondary token, in seconds."""
 
 _ID = Text(
-    "How the primary calls the secondary.",
+    "The ID that identifies the secondary at the primary.",
     required=True,
     bytes_max=64,
     pattern=r"[A-Za-z0-9][A-Za-z0-9._-]*",
@@ -61,36 +61,49 @@ _ID = Text(
 )
 _TOKEN = {
     "id": _ID,
-    "ttl": Duration("How long it can be used; half an hour when not given."),
-    "secondary_public_key": Text("Of generate-public-key, at the cluster that alone may use it.", default=""),
+    "ttl": Duration("TTL of the secondary token. Default: 30 minutes; maximum: 24 hours."),
+    "secondary_public_key": Text(
+        "Restrict the token to the cluster whose generate-public-key returned this key.", default=""
+    ),
 }
-_PRIMARY = {"primary_api_addr": Text("Where its API is, if not where the token says.", default="")}
+_PRIMARY = {"primary_api_addr": Text("The primary's API address. Overrides the addresses in the token.", default="")}
 _UPDATE = _PRIMARY | {
     "token": Text(
-        "The line that the primary printed. Empty: follow nobody.", default=None, secret=True, bytes_max=32_768
+        "A secondary token from the new primary. An empty string detaches the secondary from its primary.",
+        default=None,
+        secret=True,
+        bytes_max=32_768,
     )
 }
 _ENABLE = _PRIMARY | {
-    "token": Text("The line that the primary printed.", required=True, secret=True, bytes_max=32_768),
-    "confirm": Text("The name of this cluster, where it holds secrets: they are replaced.", default=""),
+    "token": Text("A secondary token from the primary.", required=True, secret=True, bytes_max=32_768),
+    "confirm": Text(
+        "This cluster's name, to confirm that its secrets will be replaced. Required if it has secrets.", default=""
+    ),
 }
-_OPERATION = Text("The token that the holders of this cluster's shares made.", required=True, secret=True)
+_OPERATION = Text("A DR operation token, generated with this cluster's unseal keys.", required=True, secret=True)
 _OPERATION_ONLY = {"dr_operation_token": _OPERATION}
 _PROMOTE = {
     "force": Boolean("Promote even if the data is from an earlier primary or failed the check.", default=False),
-    "dry_run": Boolean("Change nothing, and respond as promote-dry-run does.", default=False),
+    "dry_run": Boolean("Change nothing, and return the report of promote-dry-run.", default=False),
 }
 _FILTER = {
-    "mode": Text("deny, for paths that are not sent; or allow, where no other mount or namespace is.", required=True),
+    "mode": Text("deny excludes the listed paths; allow excludes all other mounts and namespaces.", required=True),
     "paths": Texts("Mounts and namespaces, such as secret/ or team-1/."),
 }
 STOP_WRITES_S_MIN = 10
 
-_CONFIG = {"stop_writes_after": Duration("After how long without a secondary no writes are taken; 0 for never.")}
+_CONFIG = {
+    "stop_writes_after": Duration("Reject writes when a secondary is unreachable for this long. 0 disables fencing.")
+}
 
 
 class ReplicationPaths:
-    """api_authority: the CA of the nodes' API ports, PEM. event: takes the name and the members of an audit event."""
+    """The replication endpoints.
+
+    api_authority: the PEM CA certificate of the nodes' API ports.
+    event: takes the name and the fields of an audit event.
+    """
 
     def __init__(
         self,
@@ -147,45 +160,58 @@ class ReplicationPaths:
         self._ceremony = TokenCeremony(ceremony, lambda: event("operation_token_generated"))
 
     def mounts(self) -> Sequence[SystemMount]:
-        """What the core mounts beside `sys/`."""
+        """Return the `sys/replication` mount."""
         read, update, delete = Operation.READ, Operation.UPDATE, Operation.DELETE
         shares, nothing = Guard.SHARES, Guard.NOTHING
-        status = {read: act(self._status, "Read it.", guard=nothing, on_leader=True)}
+        status = {read: act(self._status, "Read the replication status.", guard=nothing, on_leader=True)}
 
         def change(run: Any, help: str, fields: Any = None, **how: Any) -> dict[Operation, Any]:  # noqa: A002
             return {update: act(run, help, fields, **how)}
 
         def of_both(mode: str) -> list[PathSpec]:
-            """What is the same for both kinds of secondaries."""
+            """Return the paths that DR and performance replication have in common."""
             return [
-                PathSpec(f"{mode}/status", status, f"What it is to others, for {mode}."),
-                PathSpec(f"{mode}/primary/enable", change(self._enable, "Be a primary."), "A primary.", sudo=True),
-                PathSpec(f"{mode}/primary/demote", change(self._demote, "Be a secondary."), "A primary.", sudo=True),
+                PathSpec(f"{mode}/status", status, f"The {mode} replication status."),
                 PathSpec(
-                    f"{mode}/primary/disable", change(self._disable, "Replicate no more."), "A primary.", sudo=True
+                    f"{mode}/primary/enable",
+                    change(self._enable, "Enable replication as a primary."),
+                    "Replication management on a primary.",
+                    sudo=True,
+                ),
+                PathSpec(
+                    f"{mode}/primary/demote",
+                    change(self._demote, "Demote this primary to a secondary."),
+                    "Replication management on a primary.",
+                    sudo=True,
+                ),
+                PathSpec(
+                    f"{mode}/primary/disable",
+                    change(self._disable, "Disable replication on the primary."),
+                    "Replication management on a primary.",
+                    sudo=True,
                 ),
                 PathSpec(
                     f"{mode}/primary/secondary-token",
-                    change(self._invite, "Make a token that lets a secondary in, once.", _TOKEN),
-                    "A new secondary.",
+                    change(self._invite, "Generate a single-use token that activates a secondary.", _TOKEN),
+                    "Activation tokens for secondaries.",
                     sudo=True,
                 ),
                 PathSpec(
                     f"{mode}/primary/revoke-secondary",
-                    change(self._revoke, "Send it nothing more.", {"id": _ID}),
-                    "A secondary.",
+                    change(self._revoke, "Revoke a secondary or its unused token.", {"id": _ID}),
+                    "Replication management for a secondary.",
                     sudo=True,
                 ),
                 PathSpec(
                     f"{mode}/secondary/generate-public-key",
-                    change(self._public_key, "Make a key that a token can be made for."),
-                    "A cluster that is to be a secondary.",
+                    change(self._public_key, "Generate a public key that binds a secondary token to this cluster."),
+                    "The activation key of a future secondary.",
                     sudo=True,
                 ),
                 PathSpec(
                     f"{mode}/secondary/enable",
-                    change(self._follow, "Be a secondary.", _ENABLE),
-                    "A secondary. Its data is replaced by its primary's.",
+                    change(self._follow, "Enable replication as a secondary.", _ENABLE),
+                    "Activates this cluster as a secondary. The primary's data replaces its own.",
                     sudo=True,
                 ),
             ]
@@ -193,13 +219,13 @@ class ReplicationPaths:
         by_shares = {"dr": (shares, _OPERATION_ONLY, False), "performance": (Guard.TOKEN, {}, True)}
 
         def of_secondary(mode: str) -> list[PathSpec]:
-            """What the holders of shares decide about where there are no tokens, and tokens elsewhere."""
+            """Return the secondary's paths. DR paths require an operation token, performance paths a sudo token."""
             guard, given, sudo = by_shares[mode]
             return [
                 PathSpec(
                     f"{mode}/secondary/promote",
-                    change(self._promote, "Be the primary.", given | _PROMOTE, guard=guard),
-                    "A secondary.",
+                    change(self._promote, "Promote this secondary to primary.", given | _PROMOTE, guard=guard),
+                    "Replication management for a secondary.",
                     sudo=sudo,
                 ),
                 # A separate path, because 0.2.0 would ignore an unknown `dry_run` parameter and promote.
@@ -211,33 +237,35 @@ class ReplicationPaths:
                 ),
                 PathSpec(
                     f"{mode}/secondary/update-primary",
-                    change(self._update, "Follow another primary.", given | _UPDATE, guard=guard),
-                    "A secondary.",
+                    change(self._update, "Replicate from a different primary.", given | _UPDATE, guard=guard),
+                    "Replication management for a secondary.",
                     sudo=sudo,
                 ),
                 PathSpec(
                     f"{mode}/secondary/disable",
-                    change(self._leave, "Be on its own, with the data that it has.", given, guard=guard),
-                    "A secondary.",
+                    change(
+                        self._leave, "Disable replication on this secondary, and keep its data.", given, guard=guard
+                    ),
+                    "Replication management for a secondary.",
                     sudo=sudo,
                 ),
             ]
 
         paths_filter = {
-            read: act(self._filter, "Read it."),
-            update: act(self._set_filter, "Change it.", _FILTER),
-            delete: act(self._no_filter, "Send everything."),
+            read: act(self._filter, "Read the paths filter."),
+            update: act(self._set_filter, "Set the paths filter.", _FILTER),
+            delete: act(self._no_filter, "Delete the paths filter."),
         }
         return [
             sys_mount(
                 "replication",
-                "Copies of this cluster in others.",
-                PathSpec("status", status, "What this cluster is to others."),
+                "Disaster recovery (DR) and performance replication between clusters.",
+                PathSpec("status", status, "The DR and performance replication status."),
                 PathSpec(
                     "recipients/{path...}",
-                    {read: OperationSpec(self._recipients, "Read their ids.")},
-                    "The secondaries that get what is in a mount, whatever the filters say of others.",
-                    captures={"path": "The path of the mount, with those of its namespaces."},
+                    {read: OperationSpec(self._recipients, "List the IDs of the secondaries.")},
+                    "The secondaries that a mount is replicated to.",
+                    captures={"path": "The path of the mount, including its namespace."},
                     every_token=True,
                 ),
                 *of_both("dr"),
@@ -247,42 +275,47 @@ class ReplicationPaths:
                 PathSpec(
                     "performance/primary/paths-filter/{id}",
                     paths_filter,
-                    "What a secondary does not get.",
-                    captures={"id": "The id of the secondary."},
+                    "The filter that selects the mounts and namespaces of a performance secondary.",
+                    captures={"id": "The ID of the secondary."},
                     sudo=True,
                 ),
                 PathSpec(
                     "dr/primary/config",
-                    change(self._configure, "Change what it does without secondaries.", _CONFIG),
-                    "A primary.",
+                    change(self._configure, "Configure fencing.", _CONFIG),
+                    "Replication management on a primary.",
                     sudo=True,
                 ),
                 PathSpec(
                     "dr/primary/activate",
                     change(
                         self._activate,
-                        "Use a secondary token.",
-                        {"request": Text("What a node sends.", required=True, secret=True, bytes_max=65_536)},
+                        "Redeem a secondary token.",
+                        {
+                            "request": Text(
+                                "The encoded activation request.", required=True, secret=True, bytes_max=65_536
+                            )
+                        },
                         guard=nothing,
                     ),
-                    "What a new secondary calls by itself.",
+                    "Internal: a new secondary calls this path during activation.",
                 ),
                 *self._unsent.paths(),
                 *self._ceremony.paths(
-                    "A token by which shares decide about a secondary.", "dr/secondary/generate-operation-token/"
+                    "Generates a DR operation token from a quorum of unseal keys.",
+                    "dr/secondary/generate-operation-token/",
                 ),
             )
         ]
 
     async def _status(self, ctx: ActionContext) -> Response:
-        both = {mode.value: self._status_of(mode) for mode in Mode}
-        asked = ctx.request.path.removesuffix("/status").rpartition("/")[2]
-        return Response(data=both.get(asked, both))
+        statuses = {mode.value: self._status_of(mode) for mode in Mode}
+        mode_name = ctx.request.path.removesuffix("/status").rpartition("/")[2]
+        return Response(data=statuses.get(mode_name, statuses))
 
     async def _recipients(self, ctx: HandlerContext, view: StorageView) -> Response:
         return Response(data={"keys": await self._filters.recipients(ctx.fields["path"].strip("/") + "/")})
 
-    # A primary
+    # Primary
 
     async def _enable(self, ctx: ActionContext) -> Response:
         return self._changed("enabled", await self._replication.transitions.enable_primary(_mode(ctx)), _mode(ctx))
@@ -303,7 +336,8 @@ class ReplicationPaths:
         if after_s is not None:
             if 0 < after_s < STOP_WRITES_S_MIN:
                 raise InvalidArgument(
-                    f"stop_writes_after is 0, or {STOP_WRITES_S_MIN}s at least: secondaries report by the second",
+                    f"stop_writes_after must be 0 or at least {STOP_WRITES_S_MIN}s, because secondaries report"
+                    " once per second",
                     field="stop_writes_after",
                 )
             await self._replication.transitions.stop_writes_after(after_s)
@@ -337,7 +371,7 @@ class ReplicationPaths:
         return Response(warnings=warnings)
 
     async def _activate(self, ctx: ActionContext) -> Response:
-        """A new secondary comes with its token."""
+        """Redeem the token of a new secondary."""
         host = ctx.request.remote_address.rpartition(":")[0]
         self._attempts.begin(host)
         failed = True
@@ -349,21 +383,24 @@ class ReplicationPaths:
         self._event("secondary_activated", secondary=secondary.id, cluster_id=secondary.site.cluster_id)
         return Response(data={"answer": answer})
 
-    # A secondary
+    # Secondary
 
     async def _follow(self, ctx: ActionContext) -> Response:
         token = secondary_token.decode(ctx.data["token"])
         site = self._replication.site()
         if site.cluster_id == token.cluster_id:
-            raise FailedPrecondition("this is the primary itself: give the token to the cluster that is to follow it")
+            raise FailedPrecondition(
+                "this cluster issued the secondary token: use the token on the cluster that will be the secondary"
+            )
         if self._replication.standings.current is not None:
             raise FailedPrecondition(
-                "this cluster is a primary or a secondary already: disable that first, or use update-primary"
+                "replication is already enabled on this cluster: disable it first, or use update-primary"
             )
         if ctx.data["confirm"] != site.name and await self._holds_secrets():
             raise FailedPrecondition(
-                "this cluster holds secrets, and all of them are replaced by the primary's: save a snapshot first"
-                f" (`holdfast operator raft snapshot save`), then confirm with the name of this cluster, {site.name!r}"
+                "this cluster holds secrets, which the primary's data will replace: save a snapshot first"
+                " (`holdfast operator raft snapshot save`), then set confirm to the name of this cluster,"
+                f" {site.name!r}"
             )
         return await self._take(ctx, token, _mode(ctx))
 
@@ -387,7 +424,9 @@ class ReplicationPaths:
         mode, standings = _mode(ctx), self._replication.standings
         actual = mode if standings.following is None else standings.following.mode
         if actual is not mode and (mode is not Mode.DR or standings.whole):
-            raise FailedPrecondition(f"this is a secondary for {actual.value}: use the paths of that")
+            raise FailedPrecondition(
+                f"this cluster is a {actual.value} secondary: use the paths under sys/replication/{actual.value}/"
+            )
         if mode is Mode.DR:
             await self._tokens.check(ctx.data["dr_operation_token"])
         return actual
@@ -412,10 +451,10 @@ class ReplicationPaths:
     async def _update(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)
         if not self._replication.standings.secondary:
-            raise FailedPrecondition("this cluster is no secondary: enable that first")
+            raise FailedPrecondition("this cluster is not a secondary: use secondary/enable")
         if ctx.data["token"] is None:
             raise InvalidArgument(
-                "token is missing: send a secondary token, or an empty one to follow nobody", field="token"
+                "token is missing: send a secondary token, or an empty string to detach from the primary", field="token"
             )
         if not ctx.data["token"].strip():
             return self._changed("alone", await self._replication.transitions.forget_primary(mode), mode)
@@ -424,7 +463,7 @@ class ReplicationPaths:
     async def _leave(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)
         if not self._replication.standings.secondary:
-            raise FailedPrecondition("this cluster is no secondary")
+            raise FailedPrecondition("this cluster is not a secondary")
         await self._replication.transitions.disable(mode)
         self._event("replication_disabled")
         return Response()
@@ -438,5 +477,5 @@ class ReplicationPaths:
 
 
 def _mode(ctx: ActionContext) -> Mode:
-    """Which kind of secondary a path is about."""
+    """Return the replication mode in the request path."""
     return Mode.PERFORMANCE if ctx.request.path.startswith("sys/replication/performance/") else Mode.DR

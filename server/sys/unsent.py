@@ -23,7 +23,7 @@ _NOT_COPIED = (
 
 
 class UnsentPaths:
-    """event: takes the name and the fields of an audit event."""
+    """The endpoints for unsent changes. event: takes the name and the fields of an audit event."""
 
     def __init__(self, replication: Replication, changes: UnsentChanges, event: Callable[..., None]) -> None:
         self._replication = replication
@@ -31,7 +31,7 @@ class UnsentPaths:
         self._event = event
 
     def paths(self) -> Sequence[PathSpec]:
-        """The paths below `sys/replication`."""
+        """Return the paths below `sys/replication`."""
         operations = {
             Operation.READ: act(self._list, "List the unsent changes.", _PATH),
             Operation.UPDATE: act(self._apply, "Re-apply unsent changes at the primary.", _PATH | _FORCE),

@@ -72,7 +72,7 @@ def test_a_performance_secondary_serves_under_its_own_tokens_and_passes_writes_o
         there.logical.write("sys/mounts/own", {"type": "kv", "local": True})
         there.logical.write("own/data/x", {"data": {"a": "london"}})
         there.logical.write(f"{base}/primary/enable", {})
-        with pytest.raises(errors.InvalidArgument, match="10s at least"):
+        with pytest.raises(errors.InvalidArgument, match="at least 10s"):
             there.logical.write("sys/replication/dr/primary/config", {"stop_writes_after": "2s"})
         token = there.logical.write(f"{base}/primary/secondary-token", {"id": "rome"}).data["token"]
         here.logical.write(f"{base}/secondary/enable", {"token": token})

@@ -13,7 +13,7 @@ from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
 _PATH_TAKEN = "the primary uses this path for something else: move that first"
-_BEING_REMOVED = "the primary is still removing its data: try again later"
+_BEING_REMOVED = "the primary is still removing its data: retry later"
 
 
 def find_mount(table: MountTable, uuid: str) -> tuple[str, Mount] | None:

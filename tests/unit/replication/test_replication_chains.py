@@ -121,7 +121,7 @@ async def test_what_a_performance_secondary_is_being_sent_goes_on_to_its_own_sec
 async def test_the_secondaries_of_a_performance_secondary_are_for_disaster_recovery_and_end_with_its_part() -> None:
     async with chain() as (_london, rome, milan):
         transitions = (await rome.leading()).transitions
-        with pytest.raises(FailedPrecondition, match="disaster recovery only"):
+        with pytest.raises(FailedPrecondition, match="only DR secondaries"):
             await transitions.invite("Turin", ttl_s=60, mode=Mode.PERFORMANCE)
         await transitions.disable(Mode.DR)
         standings = (await rome.leading()).standings

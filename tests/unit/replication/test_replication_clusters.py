@@ -231,7 +231,7 @@ async def test_a_secondary_that_was_never_whole_is_not_promoted_unless_somebody_
     async with clusters("A", "B") as (a, b):
         a.world.cut = {frozenset("AB")}
         await follow(b, a)
-        with pytest.raises(FailedPrecondition, match="an older one"):
+        with pytest.raises(FailedPrecondition, match="from an earlier primary"):
             await (await b.leading()).transitions.promote(force=False)
         await (await b.leading()).transitions.promote(force=True)
         await b.write("x", b"1")
@@ -241,7 +241,7 @@ async def test_a_secondary_that_was_never_whole_is_not_promoted_unless_somebody_
 async def test_a_token_lets_one_cluster_in_once_and_in_its_time() -> None:
     async with clusters("A", "B") as (a, b):
         part, site = await a.leading(), (await b.leading()).site()
-        with pytest.raises(FailedPrecondition, match="no primary"):
+        with pytest.raises(FailedPrecondition, match="not a primary"):
             await part.transitions.invite("b", ttl_s=60)
         await part.transitions.enable_primary()
         late = await part.transitions.invite("b", ttl_s=60)
@@ -338,7 +338,7 @@ async def test_a_write_that_is_sent_again_after_a_copy_and_a_promotion_is_refuse
         def age_ms(since_s: float) -> int:
             return int((asyncio.get_running_loop().time() - since_s) * 1000)
 
-        with pytest.raises(FailedPrecondition, match="look whether it did"):
+        with pytest.raises(FailedPrecondition, match="check whether it took effect"):
             promoted.check_retry(age_ms(sent_s))
         promoted.check_retry(age_ms(later_s))
         await asyncio.sleep(60)
@@ -359,7 +359,7 @@ async def test_a_write_that_was_put_away_is_not_taken_for_done_when_the_old_prim
         again = await a.leading()
         await again.transitions.promote(force=False)
         assert await a.value("x") is None
-        with pytest.raises(FailedPrecondition, match="look whether it did"):
+        with pytest.raises(FailedPrecondition, match="check whether it took effect"):
             again.check_retry(int((asyncio.get_running_loop().time() - sent_s) * 1000))
 
 

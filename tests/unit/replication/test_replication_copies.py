@@ -93,7 +93,7 @@ async def test_a_secondary_whose_primary_is_lost_in_the_middle_of_a_copy_goes_ba
         await until(lambda: any(p.receiver.bookmark.copying for p in b.parts.values()), "a copy is under way")  # type: ignore[union-attr]
         a.world.cut = {frozenset("AB")}
         assert await b.total() != before
-        with pytest.raises(Unavailable, match="being sent a copy"):
+        with pytest.raises(Unavailable, match="receiving a copy"):
             (await b.leading()).check_whole()
         made = await (await b.leading()).transitions.promote(force=False)
         assert await b.total() == before
@@ -159,7 +159,7 @@ async def test_a_secondary_that_was_restored_from_an_old_snapshot_does_not_take_
         a.world.cut = {frozenset("AB")}
         await b.restore(old)
         assert await b.value("x") == b"old"
-        with pytest.raises(FailedPrecondition, match="an older one"):
+        with pytest.raises(FailedPrecondition, match="from an earlier primary"):
             await (await b.leading()).transitions.promote(force=False)
         a.world.cut = set()
         await in_step(b, a)

@@ -197,7 +197,7 @@ async def test_a_change_of_the_filter_is_rolled_back_if_the_primary_is_lost_mean
         await until(lambda: not rome.replication.standings.whole, "rome applies the change")
         unsubscribe()
         assert [await read_outcome(rome, f"{mount}/data/x") for mount in ("x-kv", "kv")] == ["found", "Unavailable"]
-        with pytest.raises(Unavailable, match="being sent a copy"):
+        with pytest.raises(Unavailable, match="receiving a copy"):
             await rome.ask("update", "x-kv/data/y", {"data": {"a": 1}})
         await until(lambda: rome.replication.standings.whole, "rome rolls back")
         assert list(rome.cluster.raft.state.stored_after(b"s")) == before

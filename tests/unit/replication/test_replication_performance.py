@@ -126,7 +126,7 @@ async def test_a_performance_primary_that_is_demoted_goes_on_serving_and_its_oth
         part = await a.leading()
         assert not part.standings.closed
         part.check_whole()
-        with pytest.raises(Unavailable, match="has none at the moment"):
+        with pytest.raises(Unavailable, match="not connected to one"):
             await write_there(a, Batch(puts=(Put(secret_key("x"), b"2"),)))
         await write_there(a, Batch(puts=(Put(local_key("token"), b"1"),)))
         await in_step(c, a)

@@ -215,7 +215,7 @@ async def test_an_unfinished_first_copy_does_not_become_promotable_with_another_
         transitions = (await b.leading()).transitions
         await transitions.follow(site, history, "B", Batch(puts=(Put(b"c\x00\x01k", b"other keys"),)))
         await transitions.follow(site, history, "B", Batch())
-        with pytest.raises(FailedPrecondition, match="never had a whole copy"):
+        with pytest.raises(FailedPrecondition, match="never had a complete copy"):
             await transitions.promote(force=True)
 
 
