@@ -1,5 +1,6 @@
-"""A cluster takes over the keys of another one. What is its own stays and is encrypted anew: who may join, and how keys
-are replaced. All else of its own ends: what was encrypted under the old keys belongs to the old data."""
+"""Adoption of another cluster's keys. The join tokens and the key rotation policy are re-encrypted. The cluster's other
+encrypted records belong to the old data and are deleted.
+"""
 
 from __future__ import annotations
 
@@ -35,10 +36,16 @@ async def taken_over(
     random_bytes: Callable[[int], bytes],
     exported_keys: bytes = b"",
 ) -> Batch:
-    """The batch that has this cluster open another one's data with its own root key; empty where it has these keys
-    already. keyring: as all clusters have it. shared_key: what it is wrapped under. A performance secondary keeps its
-    tokens and leases, too. Raises Corruption when keyring and key do not belong together, and InvalidArgument when it
-    has too many of them. exported_keys: see `Keyring.export_keys`."""
+    """Return the batch that lets this cluster decrypt another cluster's data with its own root key.
+
+    The batch is empty if the cluster already has the keys. A performance secondary also keeps its tokens and leases.
+    Raises Corruption if `shared_key` does not unwrap the keyring, and InvalidArgument if there are too many tokens and
+    leases.
+
+    keyring: the wrapped keyring that all clusters share.
+    shared_key: its wrapping key.
+    exported_keys: the result of `Keyring.export_keys`.
+    """
     key_id = key_wrapping.header_of(keyring).key_id
     keys = (shared_key, *key_wrapping.open_link(exported_keys, (shared_key,)))
     if key_id and seal.with_root_key(lambda root_key: key_wrapping.is_first_root_key(root_key, keys)):
@@ -47,10 +54,10 @@ async def taken_over(
             " primary's rotated keys: revoke it at the primary, empty its data folders, and enable it as a new cluster"
         )
     if key_id:
-        front = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, keys, key_id, random_bytes))
+        link = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, keys, key_id, random_bytes))
     else:
-        front = seal.with_root_key(lambda root_key: key_wrapping.link(root_key, shared_key, random_bytes))
-    theirs = seal.with_root_key(lambda root_key: Keyring.unwrap(front + keyring, root_key))
+        link = seal.with_root_key(lambda root_key: key_wrapping.link(root_key, shared_key, random_bytes))
+    theirs = seal.with_root_key(lambda root_key: Keyring.unwrap(link + keyring, root_key))
     if theirs.succeeds(seal.barrier.keyring):
         theirs.close()
         await _extend_link(raft, seal, keys, key_id, random_bytes)
@@ -63,11 +70,11 @@ async def taken_over(
             value = await before.get(path)
             if value is not None:
                 after.put(path, value)
-        kept = after.batch()
+        reencrypted = after.batch()
     finally:
         barrier.close()
     old = [key for key, _ in raft.state.stored_after(CLEAR_NAMES_END, FIRST_KEYS[mode])]
-    return Batch(puts=(Put(KEYRING_KEY, front + keyring), *kept.puts), deletes=tuple(old))
+    return Batch(puts=(Put(KEYRING_KEY, link + keyring), *reencrypted.puts), deletes=tuple(old))
 
 
 async def _extend_link(
@@ -89,14 +96,14 @@ async def _extend_link(
 
 
 async def _below(transaction: Transaction, path: str) -> list[str]:
-    """All paths below a path that have a record."""
-    found: list[str] = []
+    """Return the paths of all records below a path."""
+    paths: list[str] = []
     after = ""
     while names := await transaction.list(path, after=after):
         for name in names:
             if name.endswith("/"):
-                found += await _below(transaction, f"{path}/{name[:-1]}")
+                paths += await _below(transaction, f"{path}/{name[:-1]}")
             else:
-                found.append(f"{path}/{name}")
+                paths.append(f"{path}/{name}")
         after = names[-1]
-    return found
+    return paths

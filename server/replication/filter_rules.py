@@ -128,10 +128,14 @@ def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (),
     new = old
     if not old.allow:
         named = set(old.named)
-        kept = (target for target in layout.targets if target.prefix in named or target.path in old.paths)
-        new = replace(old, named=tuple(target.prefix for target in kept))
+        denied = (target for target in layout.targets if target.prefix in named or target.path in old.paths)
+        new = replace(old, named=tuple(target.prefix for target in denied))
     new = _with_rules(new, layout)
-    known = {layout.namespace_container, *layout.mount_containers.values(), *(one.prefix for one in layout.targets)}
+    known = {
+        layout.namespace_container,
+        *layout.mount_containers.values(),
+        *(known_target.prefix for known_target in layout.targets),
+    }
     dropping = tuple(layout.dropping)
 
     def add_removed(rules: tuple[bytes, ...], old_rules: tuple[bytes, ...]) -> tuple[bytes, ...]:
@@ -140,7 +144,10 @@ def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (),
 
     new = replace(new, without=add_removed(new.without, old.without), within=add_removed(new.within, old.within))
     before, after = _extent(old), _extent(new)
-    if any(before.has(one.prefix) != after.has(one.prefix) and one.prefix not in empty for one in layout.targets):
+    if any(
+        before.has(known_target.prefix) != after.has(known_target.prefix) and known_target.prefix not in empty
+        for known_target in layout.targets
+    ):
         return _with_new_version(new, old, layout)
     return replace(new, version=before.name)
 

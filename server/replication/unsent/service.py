@@ -78,13 +78,13 @@ class UnsentChanges:
 
     async def list_changes(self, path: str = "") -> list[dict[str, Any]]:
         """The changes at or below a path that the present state does not include."""
-        found: list[dict[str, Any]] = []
+        listed: list[dict[str, Any]] = []
         async with self._catalogs() as catalogs:
             for turn, change in enumerate(await self._select(catalogs, path), 1):
                 await throttle(turn)
                 if (plan := await change.plan(self._begin())) is not None:
-                    found.append(_describe(change, plan))
-        return found
+                    listed.append(_describe(change, plan))
+        return listed
 
     async def read_secret(self, path: str) -> dict[str, Any]:
         """The newest retained version of a KV secret. Raises NotFound."""
