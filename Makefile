@@ -19,23 +19,23 @@ NODE_EXTRAS := server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp
 COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
   --no-emit-find-links --allow-unsafe --no-header
 
-unexport PYTHONDONTWRITEBYTECODE # otherwise every process compiles the whole product again
+unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
 .PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
 
-help: ## this list
+help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 $(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
 	@echo "installing into $(VENV) (a minute or two the first time)"
-	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the name of release 0.1.0
+	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the package name in release 0.1.0
 	@EDITABLE=1 $(INSTALL) $(VENV) run . server
 	@touch $@
 
 $(VENV)/.dev: requirements/build.txt requirements/dev.txt pyproject.toml
 	@echo "installing Holdfast and the development tools into $(VENV) (a few minutes the first time)"
-	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the name of release 0.1.0
+	@test ! -x $(BIN)/pip || $(PIP) -q uninstall -y holdfast # the package name in release 0.1.0
 	@EDITABLE=1 PIP_COMPILE=false $(INSTALL) $(VENV) dev . $(NODE_EXTRAS),chaos,bench,dev
 	@$(BIN)/python -W ignore -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true # on all cores, unlike pip
 	@touch $(VENV)/.run $@ # dev.txt contains run.txt
@@ -44,52 +44,52 @@ $(VENV)/protoc/.installed: requirements/proto.txt
 	@$(INSTALL) $(@D) proto
 	@touch $@
 
-run: $(VENV)/.run ## start a demonstration cluster on loopback (NODES=5 for five nodes) and follow it until Ctrl-C
+run: $(VENV)/.run ## start a demo cluster on loopback (NODES=5 for five nodes) and run it until Ctrl-C
 	@$(BIN)/python -m holdfast.client.demo --nodes $(NODES)
 
 dev: $(VENV)/.dev ## install the development tools
 
-system-deps: dev ## install the servers and tools without which some tests are skipped (Debian, root or sudo, micromamba)
+system-deps: dev ## install the servers and tools that some tests require (Debian, root or sudo, micromamba)
 	@tests/install-system-deps $(VENV)
 
-lint: dev ## format, lint, types, import contracts and protocol, without running a test
+lint: dev ## check formatting, lint rules, types, import contracts and .proto files; runs no tests
 	@$(BIN)/ruff format --check --quiet . || { echo "run 'make fmt'"; exit 1; }
 	@$(BIN)/ruff check --quiet .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo > $(VENV)/.imports || { cat $(VENV)/.imports; exit 1; }
 	@$(BIN)/buf lint
 
-check: lint ## lint, then the unit, property and simulation tests
+check: lint ## run lint, then the unit, property and simulation tests
 	@$(PYTEST) -n 2 -m "not slow" tests/unit tests/property tests/simulation
 
 # More workers than cores, because tests with real processes mostly wait. The longest suites start first.
-test: dev ## the tests of check, then real clusters; tests that need an absent program or root are skipped
+test: dev ## run the tests of check and the cluster tests; skips tests that need a missing program or root
 	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" \
 	  tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
 
-test-long: dev ## the long tests: repeated kills, memory searches, chaos, full disks, installs, more examples, 300 simulations
+test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full disks, installs, more examples, 300 simulations
 	@$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder -m "slow or hypothesis" --hypothesis-profile=many \
 	  tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit
 	@$(MAKE) --no-print-directory simulate SEEDS=300
 
-test-all: test test-long ## both
+test-all: test test-long ## run test and test-long
 
 fuzz: dev ## fuzz every parser and encoder for crashes and for cost per byte (CASES=20000, SEED=1)
 	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED)
 
-simulate: dev ## live SEEDS=1000 simulated lives of a cluster (SEEDS=17:17 replays one), in two processes
+simulate: dev ## run SEEDS=1000 cluster simulations (SEEDS=17:17 replays seed 17) in two processes
 	@PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py $(SEEDS)
 
-leases: dev ## give LEASES=1000 leases, kill nodes, see that none is lost or outlives its time, and measure
+leases: dev ## issue LEASES=1000 leases, kill nodes, check that no lease is lost or outlives its TTL, and report timings
 	@LEASES=$(LEASES) $(BIN)/pytest -q tests/integration/test_leases.py
 
-storm: dev ## let LEASES=1000 database users end in the same seconds, and measure reads before and meanwhile
+storm: dev ## expire LEASES=1000 database credentials within seconds, and measure reads before and during the expiry
 	@LEASES=$(LEASES) $(BIN)/pytest -q -n 0 -m slow tests/integration/test_lease_storm.py
 
-permissions: dev ## compare LIVES=1000 random lives of mounts, policies, tokens and namespaces with a naive model
+permissions: dev ## compare LIVES=1000 random sequences of mount, policy, token and namespace operations with a reference model
 	@LIVES=$(LIVES) $(BIN)/pytest -q tests/property/core/test_core_permissions_model.py
 
-mutants: dev ## put safety mistakes into copies of the source and see each noticed (ONLY=figure_8; EACH=1)
+mutants: dev ## inject safety bugs into copies of the source and check that the tests detect each (ONLY=figure_8; EACH=1)
 	@PYTHONPATH=tests $(BIN)/python -m mutants.run --only "$(ONLY)" $(if $(EACH),--each)
 
 bench: bench-requests bench-consensus ## measure requests, then the consensus module alone
@@ -120,7 +120,7 @@ chaos: dev ## run every chaos scenario and self-check (SEED=1; FROM=an older ins
 chaos-results: ## write chaos/RESULTS.md from the last `make chaos` with this SEED
 	@$(BIN)/holdfast-chaos results chaos-reports/all-$(SEED) --write chaos/RESULTS.md
 
-chaos-tools: ## install what the chaos harness uses of the system, where it is missing (Debian; as root)
+chaos-tools: ## install missing system tools for the chaos harness (Debian; as root)
 	@for tool in nft ip unshare nsenter cc; do \
 	  PATH="$$PATH:/usr/sbin:/sbin" command -v $$tool > /dev/null || missing=1; done; \
 	echo '#include <stdio.h>' | cc -E - > /dev/null 2>&1 || missing=1; \
@@ -150,9 +150,9 @@ lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (wit
 	@$(COMPILE) -o requirements/protobuf6.txt -c requirements/protobuf6.in pyproject.toml
 
 wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client into DIST=dist
-	@rm -rf build packaging/client/build # what an earlier source left there would be packed too
+	@rm -rf build packaging/client/build # stale build output would be packaged too
 	@$(PIP) wheel --no-index --no-deps --no-build-isolation -w $(DIST) . ./packaging/client
-	@rm -rf src/holdfast_client.egg-info # or a checkout would seem to have both
+	@rm -rf src/holdfast_client.egg-info # otherwise both packages would appear to be installed
 
-clean: ## remove what make built (not the demonstration cluster's data)
+clean: ## remove the virtual environment, build output and caches (not the demo cluster's data)
 	@rm -rf $(VENV) build packaging/client/build dist src/*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

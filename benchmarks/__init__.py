@@ -1,1 +1,1 @@
-"""The benchmark runner: speaks to nodes only through `holdfast.client` and processes."""
+"""The benchmark runner. It accesses nodes only through `holdfast.client` and as processes."""

@@ -19,7 +19,7 @@ from holdfast.benchmarks.stalls import stalls
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"]})
 def main() -> None:
-    """Measure Holdfast on this machine. Figures depend on it: compare runs made together.
+    """Measure Holdfast on this machine. Results depend on the machine, so compare only runs made together.
 
     \b
     Examples:

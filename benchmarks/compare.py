@@ -1,4 +1,4 @@
-"""Workloads on several servers in short alternating rounds, so that what else the machine does falls on all of them."""
+"""Runs workloads on several servers in short alternating rounds, so that background load affects all equally."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ Say = Callable[[str], None]
 
 
 def fill(server: Server, secrets: range, at_once: int = 16) -> None:
-    """Write secrets, so many at once. What fails is written again, with fewer at once."""
+    """Write secrets with `at_once` concurrent requests. Retry failed chunks at a lower concurrency."""
     part = max(_FILL_PART, at_once * 16)
     for first in range(0, len(secrets), part):
         attempts = 1
         while (done := _put(server, secrets[first : first + part], max(1, at_once // attempts))).failed:
             if attempts == _FILL_ATTEMPTS:
-                raise ServerError(f"{server.name} did not take the secrets that are to be read: {done.failures}")
+                raise ServerError(f"cannot load the sample secrets into {server.name}: {done.failures}")
             attempts += 1
 
 
 def fill_quickly(server: Server, secrets: range, in_a_request: int) -> None:
-    """Write secrets that are not there yet, many with each request."""
+    """Create new secrets in bulk, `in_a_request` per request."""
     parts = [secrets[first : first + in_a_request] for first in range(0, len(secrets), in_a_request)]
     with connected(server, _FILL_CONNECTIONS, _FILL_CONNECTIONS) as connections:
         done = closed(connections, map(server.calls.put_many, parts), _FILL_CONNECTIONS)
@@ -48,7 +48,7 @@ def _put(server: Server, numbers: range, at_once: int) -> Done:
 
 
 def idle(server: Server) -> Served:
-    """What a server costs while nobody asks anything."""
+    """Measure the CPU usage of an idle server."""
     pids = server.pids()
     before_s = [cpu_s([pid]) for pid in pids]
     time.sleep(_IDLE_S)
@@ -57,8 +57,10 @@ def idle(server: Server) -> Served:
 
 
 def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say) -> list[Series]:
-    """A workload on every server that offers what it needs; a local one beside the first alone. Which server is first
-    changes with each round."""
+    """Run a workload on every server that supports it, rotating the order of the servers each round.
+
+    A local workload runs with the first server only.
+    """
     rounds: dict[str, list[Round]] = {}
     for server in servers[:1] if workload.local else servers:
         try:
@@ -67,13 +69,13 @@ def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say)
             say(f"{workload.name}: not on {server.name}, which has no {missing}")
         else:
             rounds[server.name] = []
-    able = [server for server in servers if server.name in rounds]
-    for number in range(plan.rounds if able else 0):
+    supported = [server for server in servers if server.name in rounds]
+    for number in range(plan.rounds if supported else 0):
         say(f"{workload.name}: round {number + 1} of {plan.rounds}")
-        turn = number % len(able)
-        for server in (*able[turn:], *able[:turn]):
+        turn = number % len(supported)
+        for server in (*supported[turn:], *supported[:turn]):
             rounds[server.name].append(_round(server, workload, plan, plan.seconds, Random(plan.seed + number)))
-    return [Series(workload.name, name, found) for name, found in rounds.items()]
+    return [Series(workload.name, name, server_rounds) for name, server_rounds in rounds.items()]
 
 
 def _round(server: Server, workload: Workload, plan: Plan, seconds: float, chance: Random) -> Round:

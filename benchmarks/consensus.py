@@ -1,8 +1,8 @@
-"""`make bench-consensus`: the consensus module alone, three processes over mutual TLS with synced RocksDB journals.
+"""`make bench-consensus`: the consensus module alone, as three processes with mutual TLS and synced RocksDB journals.
 
-No gRPC, no encryption of values, no policy: what is measured here bounds what requests can reach. The load runs in the
-event loop of the node that it is put on, as a front end would; failover is timed from kill -9 to the first write that a
-survivor acknowledges to a writer that asks without pause.
+There is no gRPC, value encryption or policy check, so the results are an upper bound for request performance. The load
+runs in the event loop of the target node, like a gateway. Failover is timed from kill -9 to the first write that a
+surviving node acknowledges to a writer that retries without backoff.
 """
 
 from __future__ import annotations
@@ -29,26 +29,26 @@ MIB = 1024 * 1024
 FILL_VALUE_BYTES = 16 * 1024
 FILL_AT_ONCE = 32
 AWAY_S = 6.0
-"""A member is away for the log's trimming after five seconds without contact (cluster/raft/timing.py)."""
+"""Log compaction ignores a member after five seconds without contact (cluster/raft/timing.py)."""
 
 SMALL_LOG_TAIL = 100
 IDLE_S = 3.0
 FRONT_S = 0.0003
-"""CPU time that a front end spends on each write, and that is not counted."""
+"""Simulated gateway CPU time per write. It is subtracted from the result."""
 
 PROBE_S = 30.0
 SNAPSHOT_S = 300.0
-"""How long a snapshot may take to be installed."""
+"""The timeout for installing a snapshot."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """How much is measured.
+    """The benchmark's parameters.
 
-    at_once: writers and readers of the many-at-once runs.
-    foreground: writers while a snapshot is sent.
-    state_mib: size of the state that is sent.
-    snapshots: how often.
+    at_once: the number of writers or readers in the concurrent runs.
+    foreground: the number of writers during a snapshot transfer.
+    state_mib: the size of the transferred state.
+    snapshots: the number of snapshot transfers.
     """
 
     operations: int
@@ -63,8 +63,12 @@ class Plan:
 
 @dataclass(frozen=True)
 class Results:
-    """idle_percent, write_cpu_us: see `cpu`. failovers_s: one for each kill. snapshots_s: how long each snapshot took
-    to send and install."""
+    """The benchmark's results.
+
+    idle_percent, write_cpu_us: as returned by `cpu`.
+    failovers_s: the failover time after each kill.
+    snapshots_s: the time to send and install each snapshot.
+    """
 
     idle_percent: float
     write_cpu_us: float
@@ -115,7 +119,7 @@ def consensus(directory: Path | None, output: str, **plan: Any) -> None:
 
 
 def measure(folder: Path, plan: Plan) -> tuple[Machine, Results]:
-    """Everything, on clusters in `folder`."""
+    """Run all measurements on clusters created in `folder`."""
     machine = describe(folder)
     with Group(folder / "steady", NODES) as group:
         runs = steady(group, plan)
@@ -130,12 +134,12 @@ def measure(folder: Path, plan: Plan) -> tuple[Machine, Results]:
 
 
 def targets(runs: Sequence[Figures], failovers_s: Sequence[float], around: Sequence[Figures]) -> list[Target]:
-    """The figures that have a target."""
-    one, many, read = runs[0], runs[1], runs[2]
+    """Pair each result that has a target with that target."""
+    sequential, concurrent, read = runs[0], runs[1], runs[2]
     without, during = around
     return [
-        Target(f"{many.name}, per second", many.per_second, 15_000, more_is_better=True),
-        Target(f"{one.name}, p50, ms", one.p50_ms, 2.0, more_is_better=False),
+        Target(f"{concurrent.name}, per second", concurrent.per_second, 15_000, more_is_better=True),
+        Target(f"{sequential.name}, p50, ms", sequential.p50_ms, 2.0, more_is_better=False),
         Target(f"{read.name}, per second", read.per_second, 50_000, more_is_better=True),
         Target("failover, median, s", statistics.median(failovers_s), 0.6, more_is_better=False),
         Target("p95 of writes while a snapshot is sent : without", during.p95_ms / without.p95_ms, 2.0,
@@ -144,7 +148,7 @@ def targets(runs: Sequence[Figures], failovers_s: Sequence[float], around: Seque
 
 
 def steady(group: Group, plan: Plan) -> list[Figures]:
-    """Writes one at a time and many at once, reads at the leader and at a follower."""
+    """Measure sequential and concurrent writes, and reads on the leader and on a follower."""
     leader = group.settled()
     leader.ask("write", at_once=10, operations=1000, value_bytes=plan.value_bytes)  # warm-up
     many = f"{plan.at_once} at once"
@@ -162,8 +166,10 @@ def steady(group: Group, plan: Plan) -> list[Figures]:
 
 
 def cpu(group: Group, plan: Plan) -> tuple[float, float]:
-    """CPU time of all nodes: how much of a core one that idles uses, in percent, and microseconds for a write at all of
-    them, with many at once that a front end spreads over the turns of the event loop."""
+    """Return the CPU usage of an idle node, in percent of a core, and the CPU microseconds per write on all nodes.
+
+    The writes are concurrent and spread over event loop iterations, as a gateway would spread them.
+    """
 
     def spent_s() -> float:
         return sum(float(worker.ask("cpu")["cpu_s"]) for worker in group.workers)
@@ -179,8 +185,8 @@ def cpu(group: Group, plan: Plan) -> tuple[float, float]:
 
 
 def failover(group: Group, plan: Plan) -> list[float]:
-    """Seconds from each kill of the leader under load to the first write that a survivor acknowledges."""
-    took = []
+    """Kill the leader under load repeatedly, and return the seconds from each kill to the next acknowledged write."""
+    durations_s = []
     for _ in range(plan.kills):
         leader = group.settled()
         leader.send("write", at_once=plan.foreground, seconds=60, value_bytes=plan.value_bytes)
@@ -192,10 +198,10 @@ def failover(group: Group, plan: Plan) -> list[float]:
             worker.send("probe", seconds=PROBE_S, gone=leader.node_id)
         answers = [answer for worker in survivors if (answer := _probed(worker)) is not None]
         if not answers:
-            raise WorkerLost(f"nobody took writes within {PROBE_S:.0f} s of the leader's end")
-        took.append(min(answers) - killed_at_s)
+            raise WorkerLost(f"no node accepted a write within {PROBE_S:.0f} s after the leader was killed")
+        durations_s.append(min(answers) - killed_at_s)
         leader.start()
-    return took
+    return durations_s
 
 
 def _probed(worker: Worker) -> float | None:
@@ -204,8 +210,10 @@ def _probed(worker: Worker) -> float | None:
 
 
 def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
-    """Writes without a snapshot under way and while a member that was away is sent one, by turns: two runs, and how
-    long each snapshot took to send and install."""
+    """Measure writes alternately without and during a snapshot transfer to a restarted member.
+
+    Returns the two runs, and the time to send and install each snapshot.
+    """
     leader = group.settled()
     fills = max(1, plan.state_mib * MIB // FILL_VALUE_BYTES)
     leader.ask("write", operations=fills, at_once=FILL_AT_ONCE, value_bytes=FILL_VALUE_BYTES, keys=fills)
@@ -226,7 +234,7 @@ def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
 
 
 def _while_sent(leader: Worker, away: Worker, foreground: Mapping[str, float], run: _Run) -> float:
-    """Adds the writes until `away` has installed its snapshot. Returns the seconds that took since it was back."""
+    """Add writes to `run` until `away` has installed its snapshot. Return the seconds since its restart."""
     deadline = time.monotonic() + SNAPSHOT_S
     while (installed := _installed(away)) is None:
         run.add(leader.ask("write", seconds=0.5, **foreground))
@@ -237,7 +245,7 @@ def _while_sent(leader: Worker, away: Worker, foreground: Mapping[str, float], r
 
 
 class _Run:
-    """Samples of several orders."""
+    """Samples accumulated over several worker commands."""
 
     def __init__(self) -> None:
         self._samples: list[tuple[float, float]] = []
@@ -250,7 +258,7 @@ class _Run:
         self._wall_s += answer["wall_s"]
 
     def cut(self, at_s: float) -> None:
-        """Forget what ended later."""
+        """Discard the samples that finished after `at_s`."""
         self._wall_s -= max(0.0, self._samples[-1][0] - at_s)
         self._samples = [sample for sample in self._samples if sample[0] <= at_s]
 
@@ -269,14 +277,14 @@ def _run(name: str, worker: Worker, do: str, plan: Plan, **order: float) -> Figu
 
 
 def as_json(machine: Machine, results: Results) -> str:
-    """Everything, for programs. Seconds end in `_s`, milliseconds in `_ms`."""
+    """Format the results as JSON. Fields in seconds end in `_s`, fields in milliseconds in `_ms`."""
     document = {"machine": dataclasses.asdict(machine), **dataclasses.asdict(results)}
     document["targets"] = [{**dataclasses.asdict(target), "ratio": target.ratio} for target in results.targets]
     return json.dumps(document)
 
 
 def as_text(machine: Machine, results: Results) -> str:
-    """Tables for people."""
+    """Format the results as text tables."""
     ordered = sorted(results.failovers_s)
     median_s = statistics.median(ordered)
     return "\n".join(

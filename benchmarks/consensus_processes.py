@@ -1,6 +1,6 @@
-"""Processes that run the consensus of a node and nothing above it: started, controlled, killed.
+"""Starts, controls and kills worker processes that run only a node's consensus layer.
 
-The module that they run is named only as a string: benchmarks do not import the node.
+The worker module is named as a string because benchmarks must not import the node.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ from holdfast.client.local_node import LocalNode
 
 MODULE = "holdfast.server.consensus_worker"
 ANSWER_S = 120.0
-"""How long a worker may take for an answer beyond the time it was asked to work."""
+"""The timeout for a worker's response, in addition to the duration of the command."""
 
 SETTLED_S = 60.0
-"""How long the group may take to elect a leader and to bring every member up."""
+"""The timeout for electing a leader and for all members to catch up."""
 
 
 class WorkerLost(Exception):
-    """A worker ended or did not answer; its log file says why."""
+    """A worker exited or did not respond. Its log file has the reason."""
 
 
 class Worker:
-    """One process. Orders and answers are lines of JSON (`server/consensus_worker.py`)."""
+    """A worker process. Commands and responses are JSON lines (`server/consensus_worker.py`)."""
 
     def __init__(self, node: LocalNode) -> None:
         self.node = node
@@ -46,7 +46,7 @@ class Worker:
         return self.node.node_id
 
     def start(self) -> None:
-        """Start it and wait until it takes part."""
+        """Start the process and wait until it participates in consensus."""
         command = [sys.executable, "-m", MODULE, "--config", str(self.node.config_file)]
         with self.node.log_file.open("ab") as log:
             self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
@@ -54,19 +54,19 @@ class Worker:
         self.started_at_s = time.monotonic()
 
     def ask(self, do: str, **order: float | str) -> dict[str, Any]:
-        """Give an order and wait for its answer."""
+        """Send a command and wait for its response."""
         self.send(do, **order)
         return self.receive(float(order.get("seconds", 0.0)))
 
     def send(self, do: str, **order: float | str) -> None:
-        """Give an order; fetch the answer with `receive`."""
+        """Send a command. Read the response with `receive`."""
         assert self._process is not None
         assert self._process.stdin is not None
         self._process.stdin.write(json.dumps({"do": do, **order}).encode() + b"\n")
         self._process.stdin.flush()
 
     def receive(self, seconds: float = 0.0) -> dict[str, Any]:
-        """The next answer. Raises WorkerLost."""
+        """Return the next response. Raises WorkerLost."""
         process = self._process
         assert process is not None
         assert process.stdout is not None
@@ -78,18 +78,18 @@ class Worker:
             watchdog.cancel()
         if not line:
             tail = self.node.log_tail(5)
-            raise WorkerLost(f"{self.node_id} gave no answer; the end of {self.node.log_file}:\n{tail}")
+            raise WorkerLost(f"{self.node_id} did not respond; the end of {self.node.log_file}:\n{tail}")
         answer: dict[str, Any] = json.loads(line)
         return answer
 
     def kill(self) -> None:
-        """kill -9, and wait until it is gone."""
+        """Send SIGKILL and wait for the process to exit."""
         if self._process is not None:
             self._process.kill()
             self._close(self._process)
 
     def stop(self) -> None:
-        """Close its stdin, on which it ends by itself; kill it when that takes long."""
+        """Close stdin, which makes the worker exit. Kill the worker after a timeout."""
         if self._process is not None:
             assert self._process.stdin is not None
             self._process.stdin.close()
@@ -108,10 +108,10 @@ class Worker:
 
 
 class Group:
-    """The workers of one cluster. A context manager: at its end every process is gone."""
+    """The workers of one cluster, as a context manager that terminates them on exit."""
 
     def __init__(self, folder: Path, count: int, *, log_tail: int | None = None) -> None:
-        """Makes certificates and configurations in `folder`. log_tail: see `raft.log_tail`."""
+        """Create certificates and configuration files in `folder`. `log_tail` sets `raft.log_tail`."""
         cluster = LocalCluster.create(folder, count)
         for node in cluster.nodes:
             if log_tail is not None:
@@ -142,26 +142,26 @@ class Group:
             worker.kill()
 
     def settled(self) -> Worker:
-        """The leader, once it is ready and every member is connected and has the whole log."""
+        """Wait until the leader is ready and all members are connected and caught up, and return the leader."""
         leaders: list[Worker] = []
 
         def found() -> bool:
             leaders[:] = [worker for worker in self.workers if _leads_all(worker.ask("status"))]
             return bool(leaders)
 
-        self.wait_for(found, "a leader with all members level")
+        self.wait_for(found, "a leader with all members caught up")
         return leaders[0]
 
     def others(self, leader: Worker) -> list[Worker]:
-        """Everyone but the leader."""
+        """Return all workers except the leader."""
         return [worker for worker in self.workers if worker is not leader]
 
     def wait_for(self, condition: Callable[[], bool], what: str) -> None:
-        """Raises WorkerLost when it takes longer than SETTLED_S."""
+        """Poll until `condition` is true. Raises WorkerLost after SETTLED_S."""
         deadline = time.monotonic() + SETTLED_S
         while not condition():
             if time.monotonic() > deadline:
-                raise WorkerLost(f"{what}: not within {SETTLED_S:.0f} s")
+                raise WorkerLost(f"timed out after {SETTLED_S:.0f} s waiting for {what}")
             time.sleep(0.05)
 
 

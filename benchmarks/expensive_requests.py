@@ -1,5 +1,4 @@
-"""The most expensive single requests that we know, each as large as its documented limit allows
-(docs/reference/limits.md)."""
+"""The most expensive known requests, each at its documented size limit (docs/reference/limits.md)."""
 
 from __future__ import annotations
 
@@ -26,8 +25,11 @@ _FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 @dataclass(frozen=True)
 class ExpensiveRequest:
-    """method: of HTTP, or "gRPC" for a unary call whose message is `body`. prepare: runs before each measurement,
-    so that no round profits from what an earlier one left in a cache."""
+    """A request to measure.
+
+    method: an HTTP method, or "gRPC" for a unary call whose message is `body`.
+    prepare: runs before each measurement, so that no round benefits from data cached by an earlier round.
+    """
 
     name: str
     method: str
@@ -39,7 +41,7 @@ class ExpensiveRequest:
 
 
 def _fill(head: bytes, items: Iterable[bytes], tail: bytes, size: int) -> bytes:
-    """As many of the items, separated by commas, as fit into `size` bytes."""
+    """Join as many items with commas as fit into `size` bytes."""
     parts, room = [], size - len(head) - len(tail)
     for item in items:
         if (room := room - len(item) - 1) < 0:
@@ -49,10 +51,10 @@ def _fill(head: bytes, items: Iterable[bytes], tail: bytes, size: int) -> bytes:
 
 
 def _secrets() -> Mapping[str, bytes]:
-    """Bodies that write a secret of 1 MiB, by what it holds."""
+    """Return request bodies that write a 1 MiB secret, keyed by the kind of content."""
 
     def array(items: Iterable[bytes]) -> bytes:
-        return _fill(b'{"data":{"a":[', items, b"]}}", MIB - 16)  # with room for a patch
+        return _fill(b'{"data":{"a":[', items, b"]}}", MIB - 16)  # leaves space for a patch
 
     return {
         "text": array([b'"%b"' % (b"x" * (MIB - 100))]),
@@ -78,7 +80,7 @@ def _untag(name: str, session_token: str, *, valid: bool) -> ExpensiveRequest:
 
 
 def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
-    """Requests without a token. They need no prepared cluster; logins reach further where `userpass` is enabled."""
+    """Yield requests without a token. They need no setup, but logins do more work if `userpass` is enabled."""
     numbers = _secrets()["numbers"]
     most_values = _fill(b'{"a":[', itertools.repeat(b"1e1", 4000), b'],"b":"%b"}' % (b"\\ud83d\\ude00" * 20_000), MIB)
     longest_integers = _fill(b'{"a":[', itertools.repeat(b"9" * 255), b"]}", 256 * KIB)
@@ -106,7 +108,7 @@ def unauthenticated_requests() -> Iterator[ExpensiveRequest]:
 def authenticated_requests(
     token: str, write: Callable[[str, Mapping[str, Any] | bytes], Mapping[str, Any]]
 ) -> Iterator[ExpensiveRequest]:
-    """Requests with a root token. write: sends a write to a path below /v1/, to prepare what they use."""
+    """Yield requests with a root token. `write` sends the setup writes to paths below /v1/."""
 
     def post(name: str, path: str, data: Mapping[str, Any]) -> ExpensiveRequest:
         return ExpensiveRequest(name, "POST", f"/v1/{path}", json.dumps(data).encode(), token)

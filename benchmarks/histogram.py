@@ -1,5 +1,7 @@
-"""Latencies counted in buckets whose width grows with the value, as HdrHistogram does it: at most 0.8 % off, from
-nanoseconds to hours, in a few kilobytes, and two of them can be added."""
+"""A latency histogram with logarithmic buckets, like HdrHistogram.
+
+It covers nanoseconds to hours in a few kilobytes with an error of at most 0.8 %. Histograms can be added.
+"""
 
 from __future__ import annotations
 
@@ -7,17 +9,17 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 
 _PRECISION_BITS = 7
-"""Each power of two is cut into 2**7 buckets."""
+"""Each power of two is divided into 2**7 buckets."""
 
 
 def bucket_of(value: int) -> int:
-    """The number of the bucket that a value from 0 is counted in. Larger values have no smaller numbers."""
+    """Return the bucket index of a non-negative value. The mapping is monotonic."""
     shift = max(0, value.bit_length() - _PRECISION_BITS - 1)
     return (shift << _PRECISION_BITS) + (value >> shift)
 
 
 def highest_in(bucket: int) -> int:
-    """The largest value that is counted in a bucket."""
+    """Return the largest value that falls into a bucket."""
     shift = max(0, (bucket >> _PRECISION_BITS) - 1)
     return (((bucket - (shift << _PRECISION_BITS)) + 1) << shift) - 1
 
@@ -30,12 +32,12 @@ class Histogram:
 
     @classmethod
     def of(cls, values_ns: Iterable[int]) -> Histogram:
-        """A histogram of these values."""
+        """Build a histogram from values."""
         return cls(Counter(map(bucket_of, values_ns)))
 
     @classmethod
     def from_buckets(cls, buckets: Iterable[tuple[int, int]]) -> Histogram:
-        """What `buckets` returned."""
+        """Build a histogram from the result of `buckets`."""
         return cls({bucket_of(highest): count for highest, count in buckets})
 
     def __len__(self) -> int:
@@ -50,7 +52,7 @@ class Histogram:
     __hash__ = None  # type: ignore[assignment]  # it compares by its content
 
     def percentile_ns(self, share: float) -> int:
-        """The nearest-rank percentile; `share` is from 0 to 1. Of no values it is 0."""
+        """Return the nearest-rank percentile, or 0 if the histogram is empty. `share` is between 0 and 1."""
         rank = max(1, -(-round(share * 1_000_000) * len(self) // 1_000_000))
         seen = 0
         for bucket in sorted(self._counts):
@@ -60,9 +62,9 @@ class Histogram:
         return 0
 
     def percentile_ms(self, share: float) -> float:
-        """The same in milliseconds."""
+        """Return the nearest-rank percentile in milliseconds."""
         return self.percentile_ns(share) / 1e6
 
     def buckets(self) -> list[tuple[int, int]]:
-        """For each bucket in use, its largest value in nanoseconds and how many were counted, in ascending order."""
+        """Return (upper bound in nanoseconds, count) for each non-empty bucket, in ascending order."""
         return [(highest_in(bucket), self._counts[bucket]) for bucket in sorted(self._counts)]

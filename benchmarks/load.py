@@ -1,5 +1,8 @@
-"""Load on connections: a fixed number of requests in flight (closed loop), or requests that are due at times which no
-answer delays (open loop). Every answer is checked."""
+"""The load generator. Every response is validated.
+
+A closed loop keeps a fixed number of requests in flight. An open loop sends requests on a schedule, regardless of
+responses.
+"""
 
 from __future__ import annotations
 
@@ -14,21 +17,25 @@ from holdfast.benchmarks.histogram import Histogram
 from holdfast.benchmarks.wire.contract import Call, Connection, ConnectionLost
 
 ANSWERED_S = 60.0
-"""How long answers are waited for after the last request has left."""
+"""How long to wait for responses after the last request was sent."""
 
 NO_ANSWER = "no answer"
 _PATIENT_NS = 60 * 10**9
-"""How long a patient client tries."""
+"""How long a request with `Call.patient` is retried."""
 
 _LOOK_S = 0.05
 _AGAIN_S = 0.1
-"""A refused request is sent again after one to eight times this, by its connection, so that not all return together."""
+"""The base retry delay. Each connection multiplies it by 1 to 8, so that retries are spread out."""
 
 
 @dataclass(frozen=True)
 class Done:
-    """What became of a load. operations: what was done and answered rightly; only that is in `latencies`. repeated: how
-    often a request was sent again. client_cpu_s: what this process needed for it."""
+    """The result of a load run.
+
+    operations: the number of operations with a correct response. Only these are in `latencies`.
+    repeated: the number of retries.
+    client_cpu_s: the CPU time of the load generator.
+    """
 
     operations: int
     secrets: int
@@ -40,12 +47,12 @@ class Done:
 
     @property
     def failed(self) -> int:
-        """How many requests were refused, not answered, or answered wrongly."""
+        """The number of requests that were rejected, got no response, or got a wrong response."""
         return sum(self.failures.values())
 
 
 class _Run:
-    """Requests under way on some connections. A connection that is lost is used no more."""
+    """Tracks the in-flight requests on a set of connections. A lost connection is not reused."""
 
     def __init__(self, connections: Sequence[Connection], calls: Iterator[Call]) -> None:
         self._calls = calls
@@ -61,7 +68,7 @@ class _Run:
 
     @property
     def numbers(self) -> list[int]:
-        """The connections that there are."""
+        """The file descriptors of the open connections."""
         return list(self._connections)
 
     @property
@@ -69,11 +76,11 @@ class _Run:
         return sum(map(len, self._under_way.values())) + len(self._later)
 
     def room(self, number: int) -> int:
-        """How many more requests a connection takes."""
+        """Return how many more concurrent requests a connection accepts."""
         return self._connections[number].at_once_max - len(self._under_way[number])
 
     def send(self, number: int, due_ns: int) -> bool:
-        """Take the next request for a connection; False when there is none any more."""
+        """Queue the next request on a connection. Return False if no requests are left."""
         call = next(self._calls, None)
         if call is None:
             return False
@@ -81,7 +88,7 @@ class _Run:
         return True
 
     def flush(self, number: int) -> None:
-        """Let out what was taken for a connection, if there still is one."""
+        """Send the requests queued on a connection, unless the connection was lost."""
         if (connection := self._connections.get(number)) is None:
             return
         try:
@@ -93,7 +100,7 @@ class _Run:
             self._lose(number, lost)
 
     def wait(self, seconds: float) -> list[int]:
-        """The connections that have something to read, after at most so long."""
+        """Wait up to `seconds` and return the readable connections."""
         if self._later:
             seconds = min(seconds, self._again())
         readable, writable, _ = select.select(self.numbers, list(self._unsent), [], max(0.0, seconds))
@@ -102,15 +109,15 @@ class _Run:
         return [number for number in readable if number in self._connections]
 
     def take(self, number: int) -> int:
-        """Count the answers that are there; how many operations ended. `flush` the connection afterwards."""
+        """Record the available responses and return how many operations finished. Call `flush` afterwards."""
         try:
             answers = self._connections[number].receive()
         except ConnectionLost as lost:
             self._lose(number, lost)
             return 0
-        now, under_way, ended = time.perf_counter_ns(), self._under_way[number], 0
+        now, pending, finished = time.perf_counter_ns(), self._under_way[number], 0
         for stream, answer in answers:
-            due_ns, call = under_way.pop(stream)
+            due_ns, call = pending.pop(stream)
             if answer.again and call.patient and now - due_ns < _PATIENT_NS:
                 self._later.append((time.perf_counter() + _AGAIN_S * (1 + number % 8), number, due_ns, call))
                 continue
@@ -122,11 +129,11 @@ class _Run:
                     self._send(number, due_ns, following)
                     continue
                 self._latencies.append(now - due_ns)
-            ended += 1
-        return ended
+            finished += 1
+        return finished
 
     def finish(self) -> Done:
-        """Wait for the answers that are still due."""
+        """Wait for the outstanding responses and return the result."""
         deadline = time.perf_counter() + ANSWERED_S
         while self.in_flight and time.perf_counter() < deadline:
             for number in self.wait(_LOOK_S):
@@ -144,10 +151,10 @@ class _Run:
         self._under_way[number][self._connections[number].send(call)] = due_ns, call
 
     def _again(self) -> float:
-        """Send what was refused for now, once its time has come; the seconds until the next one."""
+        """Send the retries that are due, and return the seconds until the next retry."""
         now = time.perf_counter()
-        due = [one for one in self._later if one[0] <= now]
-        self._later = [one for one in self._later if one[0] > now]
+        due = [retry for retry in self._later if retry[0] <= now]
+        self._later = [retry for retry in self._later if retry[0] > now]
         for _, number, due_ns, call in due:
             if number not in self._connections:
                 self._failures["connection lost"] += 1
@@ -164,8 +171,10 @@ class _Run:
 
 
 def closed(connections: Sequence[Connection], calls: Iterator[Call], in_flight: int, seconds: float = math.inf) -> Done:
-    """`in_flight` requests at any time, spread evenly, for so many seconds or until there are no more. Ends when all
-    are answered."""
+    """Run a closed loop with `in_flight` requests, spread evenly over the connections.
+
+    Stops sending after `seconds` or when `calls` is exhausted, then waits for the outstanding responses.
+    """
     run = _Run(connections, calls)
     until = time.perf_counter() + seconds
     numbers = run.numbers
@@ -181,17 +190,20 @@ def closed(connections: Sequence[Connection], calls: Iterator[Call], in_flight: 
 
 
 def due_times_ns(per_second: float, seconds: float, chance: Callable[[], float]) -> Iterator[int]:
-    """When requests are due, in nanoseconds from the start: a Poisson process, as many independent callers make it.
+    """Yield send times in nanoseconds from the start, as a Poisson process that models independent clients.
 
-    chance: evenly spread from 0 up to, but not, 1."""
+    chance: returns uniformly distributed values in [0, 1).
+    """
     at = 0.0
     while (at := at - math.log(1.0 - chance()) / per_second) < seconds:
         yield int(at * 1e9)
 
 
 def opened(connections: Sequence[Connection], calls: Iterator[Call], due_ns: Iterator[int]) -> Done:
-    """A request at each of these times, however long the answers take. Latency counts from when a request was due, so
-    that one which had to wait for the server, the connection or this process is not taken for a fast one."""
+    """Run an open loop: send a request at each time in `due_ns`, regardless of responses.
+
+    Latency is measured from the scheduled time, which avoids coordinated omission.
+    """
     run = _Run(connections, calls)
     began_ns, turn = time.perf_counter_ns(), 0
     upcoming = next(due_ns, None)
@@ -204,7 +216,7 @@ def opened(connections: Sequence[Connection], calls: Iterator[Call], due_ns: Ite
             if run.room(number) < 1:
                 number = max(numbers, key=run.room)
                 if run.room(number) < 1:
-                    break  # every connection is full: it leaves later, and its latency shows it
+                    break  # all connections are saturated: the delay counts towards the request's latency
             run.send(number, began_ns + upcoming)
             touched.add(number)
             upcoming = next(due_ns, None)

@@ -1,4 +1,4 @@
-"""What a figure depends on: the machine, the file system the nodes sync to, and what else was running."""
+"""Describes the benchmark environment: the machine, the nodes' file system and the background load."""
 
 from __future__ import annotations
 
@@ -14,7 +14,11 @@ _BLOCK = bytes(4096)
 
 @dataclass(frozen=True)
 class Machine:
-    """fsync_p50_ms: of 4 KiB appended and synced, before the nodes were started. load_*: the one-minute average."""
+    """The benchmark environment.
+
+    fsync_p50_ms: the median time to append and sync 4 KiB, measured before the nodes start.
+    load_before, load_after: the one-minute load average.
+    """
 
     cores: int
     cpu: str
@@ -28,7 +32,7 @@ class Machine:
     load_after: float
 
     def text(self) -> str:
-        """One line for people."""
+        """Return a one-line description."""
         synced = "in memory: syncs cost nothing" if self.in_memory else f"fsync p50 {self.fsync_p50_ms:.2f} ms"
         return (
             f"{self.cores} cores ({self.cpu}), {self.memory_mib} MiB, Linux {self.kernel}, Python {self.python}, "
@@ -37,12 +41,12 @@ class Machine:
 
     @property
     def shared(self) -> bool:
-        """Whether other work had as much of the processors as what was measured, or more."""
+        """Whether the load average before the run was at least the number of cores."""
         return self.load_before >= self.cores
 
 
 def describe(folder: Path) -> Machine:
-    """The machine before a run whose nodes keep their data in `folder`; see `after`."""
+    """Describe the machine before a run that stores its data in `folder`. The caller sets `load_after`."""
     kind = file_system(folder)
     return Machine(
         cores=os.cpu_count() or 1,
@@ -59,15 +63,15 @@ def describe(folder: Path) -> Machine:
 
 
 def file_system(folder: Path) -> str:
-    """The file system's type and device, from the longest mount point that the folder is in."""
+    """Return the type and device of the file system that contains `folder`."""
     path = str(folder.resolve())
-    best, found = "", "unknown"
+    best, description = "", "unknown"
     for line in _read(Path("/proc/mounts")).splitlines():
         device, point, kind = line.split()[:3]
         inside = point == "/" or path == point or path.startswith(f"{point}/")
         if inside and len(point) >= len(best):
-            best, found = point, f"{kind} on {device}"
-    return found
+            best, description = point, f"{kind} on {device}"
+    return description
 
 
 def _fsync_p50_ms(folder: Path) -> float:

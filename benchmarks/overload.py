@@ -1,7 +1,7 @@
-"""`python -m holdfast.benchmarks overload`: a node with four times the callers, and where requests queue then.
+"""`python -m holdfast.benchmarks overload`: how a node behaves, and where requests queue, at four times the load.
 
-The callers run in processes of their own and behave as the SDK has them. A bystander makes one request
-after the other. Compare the runs, not the figures.
+The callers use the SDK and run in separate processes. A bystander client sends sequential requests. Compare the runs
+with each other; the absolute numbers depend on the machine.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from holdfast.client.local import LocalCluster
 PROCESSES = 2
 
 START_S = 2.0
-"""How long the callers may take to begin."""
+"""The time allowed for the callers to start."""
 
 PAUSE_S = 0.02
 
 VALUE = {"username": "admin", "password": "p" * 200}
 
 Worked = tuple[list[float], int]
-"""The latencies of what was served, in seconds, and how many requests were not."""
+"""The latencies of successful requests in seconds, and the number of failed requests."""
 
 
 @click.command("overload")
@@ -44,7 +44,7 @@ Worked = tuple[list[float], int]
 @click.option("--seconds", default=8.0, show_default=True, help="Length of each run.")
 @click.option("--timeout", default=30.0, show_default=True, help="The callers' timeout in seconds.")
 def overload(clients: int, seconds: float, timeout: float) -> None:
-    """Measure goodput, a bystander's latency, and how many requests a node has under way, at 1 and 4 times the load.
+    """Measure goodput, a bystander's latency and a node's in-flight requests at 1 and 4 times the load.
 
     Example: python -m holdfast.benchmarks overload --clients 500 --timeout 1
     """
@@ -54,27 +54,27 @@ def overload(clients: int, seconds: float, timeout: float) -> None:
     ):
         cluster.start()
         cluster.wait_listening()
-        made = cluster.initialize(shares=1, threshold=1)
-        cluster.unseal(cluster.nodes[0], made.shares)
+        keys = cluster.initialize(shares=1, threshold=1)
+        cluster.unseal(cluster.nodes[0], keys.shares)
         cluster.wait_serving()
         config = ClientConfig(
-            addresses=cluster.addresses, ca_file=cluster.ca_file, token=made.root_token, timeout_s=timeout
+            addresses=cluster.addresses, ca_file=cluster.ca_file, token=keys.root_token, timeout_s=timeout
         )
         with Client(config) as client:
             client.kv.put("bench/one", VALUE)
         rows: list[Figures] = []
-        under_way: list[str] = []
+        in_flight: list[str] = []
         for callers in (clients, clients * 4):
-            found, samples = _run(config, f"{callers} callers", callers, seconds, cluster.nodes[0].metrics_address)
-            rows += found
-            under_way.append(f"{callers} callers: requests under way in the node, {len(samples)} samples: {samples}")
-    print(table(rows) + "\n\n" + "\n".join(under_way))
+            run_rows, samples = _run(config, f"{callers} callers", callers, seconds, cluster.nodes[0].metrics_address)
+            rows += run_rows
+            in_flight.append(f"{callers} callers: requests under way in the node, {len(samples)} samples: {samples}")
+    print(table(rows) + "\n\n" + "\n".join(in_flight))
 
 
 def _run(
     config: ClientConfig, name: str, callers: int, seconds: float, metrics: str
 ) -> tuple[list[Figures], list[int]]:
-    """The callers' figures, whose throughput is the goodput; the bystander's; and samples of the requests under way."""
+    """Return the results of the callers (goodput) and the bystander, and samples of the in-flight request count."""
     with ProcessPoolExecutor(PROCESSES + 1, mp_context=multiprocessing.get_context("spawn")) as pool:
         waits = [pool.submit(_work, config, callers // PROCESSES, seconds) for _ in range(PROCESSES)]
         time.sleep(START_S)

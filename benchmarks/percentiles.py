@@ -1,4 +1,4 @@
-"""Latencies to figures. Pure."""
+"""Computes percentiles and throughput from latencies. No I/O."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ class Figures:
 
 
 def percentile(ordered: Sequence[float], share: float) -> float:
-    """The nearest-rank percentile of ascending values; `share` is between 0 and 1."""
+    """Return the nearest-rank percentile of ascending values. `share` is between 0 and 1."""
     assert ordered
     return ordered[min(len(ordered) - 1, max(0, -(-int(share * 1000) * len(ordered) // 1000) - 1))]
 
 
 def figures(name: str, latencies_s: Sequence[float], failures: int, wall_s: float) -> Figures:
-    """The figures of a run that took `wall_s` seconds. `latencies_s`: of the operations that succeeded."""
+    """Summarize a run that took `wall_s` seconds. `latencies_s` covers only successful operations."""
     ordered = sorted(latencies_s)
     p50, p95, p99 = (percentile(ordered, share) * 1000 if ordered else float("nan") for share in (0.5, 0.95, 0.99))
     return Figures(name, len(ordered), failures, p50, p95, p99, len(ordered) / wall_s if wall_s else 0.0)
 
 
 def table(rows: Sequence[Figures]) -> str:
-    """A table for people."""
+    """Format the rows as a text table."""
     lines = [f"{'run':<34}{'ops':>8}{'failed':>8}{'p50 ms':>9}{'p95 ms':>9}{'p99 ms':>9}{'ops/s':>9}"]
     lines += [
         f"{row.name:<34}{row.operations:>8}{row.failures:>8}"
@@ -45,7 +45,7 @@ def table(rows: Sequence[Figures]) -> str:
 
 @dataclass(frozen=True)
 class Target:
-    """A figure beside what it should be."""
+    """A measured value and its target."""
 
     name: str
     measured: float
@@ -54,13 +54,13 @@ class Target:
 
     @property
     def ratio(self) -> float:
-        """How much of the target is reached; 1 or more is all of it, whichever way the figure runs."""
+        """The fraction of the target that was achieved. 1 or more means that the target is met."""
         better, worse = (self.measured, self.target) if self.more_is_better else (self.target, self.measured)
         return better / worse
 
 
 def targets_table(targets: Sequence[Target]) -> str:
-    """A table for people."""
+    """Format the rows as a text table."""
     lines = [f"{'target':<52}{'measured':>12}{'target':>10}{'reached':>9}"]
     lines += [f"{t.name:<52}{t.measured:>12.2f}{t.target:>10.2f}{t.ratio:>8.2f}x" for t in targets]
     return "\n".join(lines)

@@ -1,4 +1,4 @@
-"""A comparison as a picture: CPU time of each workload, and latencies up to the slowest in ten thousand."""
+"""Plots a comparison: CPU time per workload, and latency percentiles up to p99.99."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def draw(found: Comparison, file: Path) -> None:
     try:
         import matplotlib as mpl
     except ImportError:
-        raise NotInstalled("a picture needs the package matplotlib: pip install 'holdfast-secrets[bench]'") from None
+        raise NotInstalled("plotting requires the package matplotlib: pip install 'holdfast-secrets[bench]'") from None
     mpl.use("agg")
     from matplotlib import pyplot as plt
 
@@ -30,11 +30,13 @@ def draw(found: Comparison, file: Path) -> None:
 
 
 def _cpu(axes: Any, found: Comparison) -> None:
-    """A group of bars for each workload, a bar in it for each server."""
-    workloads = list(dict.fromkeys(one.workload for one in found.series))
+    """Draw a group of bars for each workload, with one bar per server."""
+    workloads = list(dict.fromkeys(series.workload for series in found.series))
     width = 0.8 / len(found.servers)
     for position, server in enumerate(found.servers):
-        measured = [(at, one.cpu_us()) for at, name in enumerate(workloads) if (one := found.of(name, server.name))]
+        measured = [
+            (at, series.cpu_us()) for at, name in enumerate(workloads) if (series := found.of(name, server.name))
+        ]
         bars = [(at, cpu_us) for at, cpu_us in measured if cpu_us]
         axes.bar([at + position * width for at, _ in bars], [cpu_us for _, cpu_us in bars], width, label=server.name)
     axes.set_xticks([at + 0.4 - width / 2 for at in range(len(workloads))], workloads, rotation=30, ha="right")
@@ -43,12 +45,14 @@ def _cpu(axes: Any, found: Comparison) -> None:
 
 
 def _latencies(axes: Any, found: Comparison) -> None:
-    """The higher the percentile, the more room it gets."""
+    """Draw the latency percentiles on an axis that expands the tail."""
     at = [1 / (1 - share) for share in _SHARES]
-    for one in found.series:
-        latencies = one.latencies
-        if one.operations:
-            axes.plot(at, [latencies.percentile_ms(share) for share in _SHARES], label=f"{one.workload}, {one.server}")
+    for series in found.series:
+        latencies = series.latencies
+        if series.operations:
+            axes.plot(
+                at, [latencies.percentile_ms(share) for share in _SHARES], label=f"{series.workload}, {series.server}"
+            )
     ticks = [0.5, 0.9, 0.99, 0.999, 0.9999]
     axes.set(xscale="log", yscale="log", xlabel="percentile", ylabel="latency, ms")
     axes.set_xticks([1 / (1 - share) for share in ticks], [f"{share * 100:g}" for share in ticks])

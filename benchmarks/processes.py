@@ -1,4 +1,4 @@
-"""What processes cost: the CPU time of all their threads, and their memory. Linux only."""
+"""Measures the CPU time and memory of processes. Linux only."""
 
 from __future__ import annotations
 
@@ -9,46 +9,48 @@ from pathlib import Path
 
 
 def cpu_s(pids: Iterable[int]) -> float:
-    """The CPU time that these processes and their children have used so far, in seconds, ended threads included."""
+    """Return the CPU seconds used by the processes and their children, including threads that have exited."""
     return sum(map(own_cpu_s, family(pids)))
 
 
 def own_cpu_s(pid: int) -> float:
-    """The same for one process, without its children."""
+    """Return the CPU seconds used by one process, excluding its children."""
     return time.clock_gettime(_clock(pid))
 
 
 def threads_s(pids: Iterable[int]) -> dict[int, float]:
-    """The CPU time that each thread of these processes has used so far, in seconds."""
+    """Return the CPU seconds used by each thread of the processes."""
     used: dict[int, float] = {}
     for pid in pids:
         for thread in Path(f"/proc/{pid}/task").iterdir():
-            with contextlib.suppress(OSError):  # it has ended meanwhile
+            with contextlib.suppress(OSError):  # the thread has exited
                 used[int(thread.name)] = int((thread / "schedstat").read_text().split()[0]) / 1e9
     return used
 
 
 def resident_mib(pids: Iterable[int]) -> float:
-    """The resident memory of these processes and their children."""
+    """Return the resident memory of the processes and their children."""
     return sum(_resident_kib(pid) for pid in family(pids)) / 1024
 
 
 def family(pids: Iterable[int]) -> list[int]:
-    """These processes and all that they started and that still run."""
-    found: list[int] = []
+    """Return the processes and all their running descendants."""
+    members: list[int] = []
     waiting = list(pids)
     while waiting:
         pid = waiting.pop()
-        found.append(pid)
+        members.append(pid)
         for children in Path(f"/proc/{pid}/task").glob("*/children"):
-            with contextlib.suppress(OSError):  # the thread has ended meanwhile
+            with contextlib.suppress(OSError):  # the thread has exited
                 waiting += map(int, children.read_text().split())
-    return found
+    return members
 
 
 def _clock(pid: int) -> int:
-    """The clock of another process's CPU time, as clock_getcpuclockid(3) makes it: in nanoseconds, where /proc/PID/stat
-    counts hundredths of a second."""
+    """Return the CPU-time clock ID of a process, like clock_getcpuclockid(3).
+
+    The clock has nanosecond resolution, whereas /proc/PID/stat counts hundredths of a second.
+    """
     return ~pid << 3 | 2
 
 

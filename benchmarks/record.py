@@ -1,4 +1,4 @@
-"""What was measured, as it is kept in a file: everything else in a report is worked out from it."""
+"""The raw results as stored in a file. Everything in a report is computed from them."""
 
 from __future__ import annotations
 
@@ -18,8 +18,11 @@ from holdfast.benchmarks.workloads.contract import Plan
 
 @dataclass(frozen=True)
 class Round:
-    """One server under one workload for a few seconds. server_cpu_s, resident_mib: of all its processes; None when they
-    are not known. thread_cpu_s: of the thread that used most."""
+    """A few seconds of one workload on one server.
+
+    server_cpu_s, resident_mib: totals over the server's processes, or None if the processes are unknown.
+    thread_cpu_s: the CPU time of the busiest thread.
+    """
 
     done: Done
     server_cpu_s: float | None
@@ -27,7 +30,7 @@ class Round:
     thread_cpu_s: float | None = None
 
     def cpu_us(self, at_rest: float = 0.0) -> float | None:
-        """Server CPU time for each operation, in microseconds. at_rest: CPU seconds per second to leave out."""
+        """Return the server CPU microseconds per operation, after subtracting `at_rest` CPU seconds per second."""
         if self.server_cpu_s is None or not self.done.operations:
             return None
         return (self.server_cpu_s - at_rest * self.done.wall_s) / self.done.operations * 1e6
@@ -35,23 +38,23 @@ class Round:
 
 @dataclass(frozen=True)
 class Series:
-    """The rounds of one workload on one server. Figures are medians of the rounds; latencies are of all together."""
+    """The rounds of one workload on one server. Rates and CPU times are medians; latencies are pooled."""
 
     workload: str
     server: str
     rounds: Sequence[Round]
 
     def cpu_us(self, at_rest: float = 0.0) -> float | None:
-        """See Round."""
-        figures = [figure for one in self.rounds if (figure := one.cpu_us(at_rest)) is not None]
+        """Return the median of `Round.cpu_us`."""
+        figures = [figure for round_ in self.rounds if (figure := round_.cpu_us(at_rest)) is not None]
         return median(figures) if figures else None
 
     @property
     def thread_us(self) -> float | None:
         """CPU time of the busiest thread for each operation, in microseconds."""
-        rounds = [one for one in self.rounds if one.thread_cpu_s and one.done.operations]
+        rounds = [round_ for round_ in self.rounds if round_.thread_cpu_s and round_.done.operations]
         return (
-            median(one.thread_cpu_s / one.done.operations for one in rounds if one.thread_cpu_s) * 1e6
+            median(round_.thread_cpu_s / round_.done.operations for round_ in rounds if round_.thread_cpu_s) * 1e6
             if rounds
             else None
         )
@@ -59,33 +62,33 @@ class Series:
     @property
     def secrets_per_cpu_s(self) -> float | None:
         """Secrets read or written for each second of the server's CPU time."""
-        figures = [one.done.secrets / one.server_cpu_s for one in self.rounds if one.server_cpu_s]
+        figures = [round_.done.secrets / round_.server_cpu_s for round_ in self.rounds if round_.server_cpu_s]
         return median(figures) if figures else None
 
     @property
     def client_cpu_us(self) -> float:
-        """What the load generator needed for each operation, in microseconds."""
-        return median(one.done.client_cpu_s / max(1, one.done.operations) for one in self.rounds) * 1e6
+        """The load generator's CPU time per operation, in microseconds."""
+        return median(round_.done.client_cpu_s / max(1, round_.done.operations) for round_ in self.rounds) * 1e6
 
     @property
     def per_second(self) -> float:
         """Operations per second."""
-        return median(one.done.operations / one.done.wall_s for one in self.rounds)
+        return median(round_.done.operations / round_.done.wall_s for round_ in self.rounds)
 
     @property
     def operations(self) -> int:
-        """Of all rounds."""
-        return sum(one.done.operations for one in self.rounds)
+        """The total over all rounds."""
+        return sum(round_.done.operations for round_ in self.rounds)
 
     @property
     def failures(self) -> Counter[str]:
-        """What went wrong, and how often."""
-        return sum((Counter(one.done.failures) for one in self.rounds), Counter[str]())
+        """The number of failures by reason."""
+        return sum((Counter(round_.done.failures) for round_ in self.rounds), Counter[str]())
 
     @property
     def latencies(self) -> Histogram:
-        """Of all rounds."""
-        return sum((one.done.latencies for one in self.rounds), Histogram())
+        """The total over all rounds."""
+        return sum((round_.done.latencies for round_ in self.rounds), Histogram())
 
     @property
     def resident_mib(self) -> float | None:
@@ -95,8 +98,11 @@ class Series:
 
 @dataclass(frozen=True)
 class Served:
-    """A server of a comparison. at_rest: the CPU seconds that all its processes use in a second without requests;
-    busiest: those of the one that uses most. None when they are not known."""
+    """A server in a comparison, with its idle CPU usage in seconds per second (None if unknown).
+
+    at_rest: the total over its processes.
+    busiest: the usage of its busiest process.
+    """
 
     name: str
     at_rest: float | None
@@ -105,7 +111,9 @@ class Served:
 
 @dataclass(frozen=True)
 class Comparison:
-    """Workloads on servers. commit: of the code that measured, and of `holdfast`; empty outside a checkout."""
+    """The results of workloads on servers. `commit` identifies the runner and `holdfast`; it is empty outside a
+    checkout.
+    """
 
     began: str
     commit: str
@@ -115,23 +123,22 @@ class Comparison:
     series: Sequence[Series]
 
     def of(self, workload: str, server: str) -> Series | None:
-        """One of the series, if it was measured."""
-        return next((one for one in self.series if (one.workload, one.server) == (workload, server)), None)
+        """Return the series of a workload on a server, or None if it was not measured."""
+        return next((series for series in self.series if (series.workload, series.server) == (workload, server)), None)
 
     def at_rest(self, server: str) -> float:
-        """What a server uses without requests, in CPU seconds per second."""
-        return next((one.at_rest or 0.0 for one in self.servers if one.name == server), 0.0)
+        """Return a server's idle CPU usage in seconds per second."""
+        return next((served.at_rest or 0.0 for served in self.servers if served.name == server), 0.0)
 
     def pairs(self) -> list[tuple[Series, Series]]:
-        """The series of the first server, each beside the same of another one."""
+        """Pair each series of the first server with the same workload's series on every other server."""
         first = self.servers[0].name
         return [
             (mine, other) for other in self.series if other.server != first and (mine := self.of(other.workload, first))
         ]
 
     def cpu_ratios(self, one: Series, other: Series, *, without_rest: bool = False) -> list[float]:
-        """The CPU time of one for each operation, divided by the other's, for each pair of rounds that ran side by
-        side."""
+        """Return the ratio of CPU time per operation, `one` to `other`, for each pair of corresponding rounds."""
         left, right = (self.at_rest(each.server) if without_rest else 0.0 for each in (one, other))
         pairs = zip(one.rounds, other.rounds, strict=True)
         both = ((mine.cpu_us(left), theirs.cpu_us(right)) for mine, theirs in pairs)
@@ -140,8 +147,11 @@ class Comparison:
 
 @dataclass(frozen=True)
 class Step:
-    """A cluster with so many secrets, written in load_s and with load_cpu_s of CPU time. restart_s: until all nodes
-    serve again. Memory, disk and CPU time are those of all nodes."""
+    """The results for one cluster size. Memory, disk and CPU time are totals over all nodes.
+
+    load_s, load_cpu_s: the wall time and CPU time to load the secrets.
+    restart_s: the time until all nodes serve requests after a restart.
+    """
 
     secrets: int
     load_s: float
@@ -154,13 +164,13 @@ class Step:
     series: Sequence[Series]
 
     def p95_ms(self, workload: str) -> float:
-        """Of one of the workloads that were measured at this size."""
-        return next(one.latencies.percentile_ms(0.95) for one in self.series if one.workload == workload)
+        """Return the p95 latency of a workload at this size."""
+        return next(series.latencies.percentile_ms(0.95) for series in self.series if series.workload == workload)
 
 
 @dataclass(frozen=True)
 class Scale:
-    """Clusters that differ in how many secrets they have."""
+    """The results for clusters with different numbers of secrets."""
 
     began: str
     commit: str
@@ -169,29 +179,31 @@ class Scale:
     steps: Sequence[Step]
 
     def figure(self, name: str) -> float | None:
-        """secrets: the most. The name of a workload: its p95 with so many, divided by that with the fewest."""
+        """Return the largest secret count for "secrets", or a workload's p95 ratio of largest to smallest cluster."""
         few, many = self.steps[0], self.steps[-1]
         if name == "secrets":
             return float(many.secrets)
-        measured = many is not few and all(any(one.workload == name for one in step.series) for step in (few, many))
+        measured = many is not few and all(
+            any(series.workload == name for series in step.series) for step in (few, many)
+        )
         return many.p95_ms(name) / few.p95_ms(name) if measured else None
 
 
 @dataclass(frozen=True)
 class Record:
-    """What a file holds."""
+    """The contents of a results file."""
 
     comparison: Comparison | None = None
     scale: Scale | None = None
 
 
 def to_json(record: Record) -> bytes:
-    """For a file."""
+    """Encode a record as JSON."""
     return msgspec.json.encode(record, enc_hook=_plain)
 
 
 def from_json(data: bytes) -> Record:
-    """What `to_json` wrote. Raises ValueError."""
+    """Decode the output of `to_json`. Raises ValueError."""
     return msgspec.json.decode(data, type=Record, dec_hook=_made)
 
 

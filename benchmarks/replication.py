@@ -1,5 +1,7 @@
-"""`holdfast-bench replication`: what a copy in another cluster costs its primary, how far it is behind, and what a
-failover takes and loses. Two clusters on this machine, for disaster recovery."""
+"""`holdfast-bench replication`: disaster recovery replication between two clusters on this machine.
+
+Measures the overhead on the primary, the replication lag, and the duration and data loss of a failover.
+"""
 
 from __future__ import annotations
 
@@ -37,13 +39,13 @@ class Site:
     shares: tuple[str, ...]
 
     def read(self) -> dict[str, Any]:
-        """Its part in the replication; empty while no node answers."""
+        """Return the cluster's replication status, or an empty dict if no node responds."""
         with self.cluster.client(timeout_s=5) as client, contextlib.suppress(errors.HoldfastError):
             return dict(client.logical.read(f"{DR}/status").data or {})
         return {}
 
     def start(self) -> None:
-        """All nodes, unsealed."""
+        """Start and unseal all nodes."""
         self.cluster.start()
         self.cluster.wait_listening()
         for node in self.cluster.nodes:
@@ -52,8 +54,12 @@ class Site:
 
 @dataclass
 class Writer(threading.Thread):
-    """Writes numbers to one secret, one after the other, to whichever cluster takes them. acknowledged: the last one.
-    at_s: when that was. gap_s: the longest time between two."""
+    """Writes increasing numbers to one secret, on whichever cluster accepts writes.
+
+    acknowledged: the last acknowledged number.
+    at_s: the time of that acknowledgement.
+    gap_s: the longest interval between two acknowledgements.
+    """
 
     config: ClientConfig
     acknowledged: int = 0
@@ -83,36 +89,38 @@ class Writer(threading.Thread):
 
 
 def _until(condition: Callable[[], object], what: str) -> float:
-    """Wait; the seconds that it took."""
+    """Poll until `condition` is true, and return the elapsed seconds."""
     began = time.perf_counter()
     while not condition():
         if time.perf_counter() - began > _WAIT_S:
-            raise click.ClickException(f"{what}: not within {_WAIT_S:.0f} s")
+            raise click.ClickException(f"timed out after {_WAIT_S:.0f} s waiting for {what}")
         time.sleep(0.05)
     return time.perf_counter() - began
 
 
 def _loaded(server: StartedHoldfast, numbers: range, at_once: int) -> tuple[float, float]:
-    """Writes a second, and CPU µs of the nodes for each: the best of some parts, since other work on the machine only
-    takes away."""
-    found = []
+    """Load secrets, and return the writes per second and the nodes' CPU µs per write.
+
+    Reports the best of several chunks, because background load can only worsen the result.
+    """
+    samples = []
     size = -(-len(numbers) // _PARTS)
     for part in (numbers[start : start + size] for start in range(0, len(numbers), size)):
         began, cpu = time.perf_counter(), cpu_s(server.pids())
         fill(server, part, at_once)
-        found.append((len(part) / (time.perf_counter() - began), (cpu_s(server.pids()) - cpu) / len(part) * 1e6))
-    return max(rate for rate, _ in found), min(cost for _, cost in found)
+        samples.append((len(part) / (time.perf_counter() - began), (cpu_s(server.pids()) - cpu) / len(part) * 1e6))
+    return max(rate for rate, _ in samples), min(cost for _, cost in samples)
 
 
 def _second(folder: Path, nodes: int) -> LocalCluster:
-    """With nodes of other names, since audit logs of both clusters are files of this machine."""
+    """Create the second cluster. Its node names differ, because both clusters write audit logs on this machine."""
     folder.mkdir()
     ports = iter(free_ports(3 * nodes))
-    made = [
+    local_nodes = [
         LocalNode(f"copy-{number}", folder / f"copy-{number}", next(ports), next(ports), next(ports))
         for number in range(nodes)
     ]
-    return LocalCluster.found(folder, made)
+    return LocalCluster.found(folder, local_nodes)
 
 
 def _caught_up(primary: Site, secondary: Site) -> bool:
@@ -135,7 +143,7 @@ def _caught_up(primary: Site, secondary: Site) -> bool:
 )
 @click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
 def replication(secrets: int, nodes: int, failovers: int, at_once: int, json_file: Path | None) -> None:
-    """Measure a copy of a cluster in another one, and failovers to it.
+    """Measure disaster recovery replication and failover between two clusters.
 
     \b
     Examples:
@@ -167,8 +175,8 @@ def _measured(
     second = Site(stack.enter_context(_second(folder / "second", nodes)), ())
     second.cluster.start()
     second.cluster.wait_listening()
-    made = second.cluster.initialize(shares=1, threshold=1)
-    second.shares = tuple(made.shares)
+    keys = second.cluster.initialize(shares=1, threshold=1)
+    second.shares = tuple(keys.shares)
     second.start()
     part = max(1000, secrets // 10)
     _loaded(server, range(secrets - part), at_once)
@@ -189,21 +197,21 @@ def _measured(
     )
     writer = Writer(either)
     writer.start()
-    began = time.perf_counter()  # the copy begins before the answer comes
-    with second.cluster.client(token=made.root_token) as client:
+    began = time.perf_counter()  # the initial sync starts before the response arrives
+    with second.cluster.client(token=keys.root_token) as client:
         change(client, "secondary/enable", {"token": token})
-    _until(lambda: second.read().get("whole"), "a copy")
+    _until(lambda: second.read().get("whole"), "the initial sync")
     yield f"seconds to copy {secrets:,} secrets while writes go on", time.perf_counter() - began
     writer.end()
 
-    _until(lambda: _caught_up(first, second), "caught up")
+    _until(lambda: _caught_up(first, second), "the secondary to catch up")
     rate, cpu = _loaded(server, range(secrets, secrets + part), at_once)
     behind = max(0, first.read().get("last_index", 0) - second.read().get("last_index", 0))
     yield "writes a second with a secondary", rate
     yield "CPU µs for each write with one, all nodes of the primary", cpu
     yield "CPU cost of the secondary for its primary, %", (cpu / alone_cpu - 1) * 100
     yield "entries behind at the end of these writes", behind
-    yield "seconds until nothing is behind", _until(lambda: _caught_up(first, second), "caught up")
+    yield "seconds until nothing is behind", _until(lambda: _caught_up(first, second), "the secondary to catch up")
 
     lost, recovery_s = [], []
     here, there = first, second
@@ -219,13 +227,16 @@ def _measured(
         with there.cluster.client() as client:
             change(client, "secondary/promote", {"dr_operation_token": prepared})
             with there.cluster.client(token=server.admin.token) as reading:
-                found = (reading.kv.get("failover").data or {})["number"]
+                replicated = (reading.kv.get("failover").data or {})["number"]
         _until(lambda: writer.acknowledged > acknowledged, "a write after the failover")  # noqa: B023
         recovery_s.append(writer.at_s - began)
-        lost.append(max(0, acknowledged - found))
+        lost.append(max(0, acknowledged - replicated))
         writer.end()
         here.start()
-        _until(lambda: here.read().get("mode") == "secondary" and _caught_up(there, here), "the old one follows")  # noqa: B023
+        _until(
+            lambda: here.read().get("mode") == "secondary" and _caught_up(there, here),  # noqa: B023
+            "the former primary to become a secondary",
+        )
         here, there = there, here
     yield f"acknowledged writes lost in a failover, the most of {failovers}", max(lost)
     yield "seconds from the end of the primary to the first write at the secondary, the most", max(recovery_s)

@@ -1,4 +1,4 @@
-"""A comparison as Markdown."""
+"""Formats a comparison as Markdown."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _COLUMNS = (
 
 
 def markdown(found: Comparison) -> str:
-    """Tables for people."""
+    """Return the comparison as Markdown tables."""
     plan = found.plan
     load = f"{plan.per_second:g} requests due per second" if plan.per_second else f"{plan.in_flight} in flight"
     return "\n".join(
@@ -30,7 +30,7 @@ def markdown(found: Comparison) -> str:
             "",
             f"| {' | '.join(_COLUMNS)} |",
             "|---" * len(_COLUMNS) + "|",
-            *(_row(one, found.at_rest(one.server)) for one in found.series),
+            *(_row(series, found.at_rest(series.server)) for series in found.series),
             *_ratios(found),
             *_at_rest(found),
             *_failures(found),
@@ -53,11 +53,11 @@ def _row(one: Series, at_rest: float) -> str:
 
 def _ratios(found: Comparison) -> list[str]:
     rows = []
-    for one, other in found.pairs():
-        if each := found.cpu_ratios(one, other):
-            without_rest = found.cpu_ratios(one, other, without_rest=True)
+    for series, other in found.pairs():
+        if ratios := found.cpu_ratios(series, other):
+            without_rest = found.cpu_ratios(series, other, without_rest=True)
             rows.append(
-                f"| {one.workload}: {one.server} / {other.server} | {_spread(each)} | {_spread(without_rest)} |"
+                f"| {series.workload}: {series.server} / {other.server} | {_spread(ratios)} | {_spread(without_rest)} |"
             )
     return (
         ["", "| CPU time for each operation | ratio (from, to) | without rest |", "|---|---|---|", *rows]
@@ -71,15 +71,15 @@ def _spread(ratios: Sequence[float]) -> str:
 
 
 def _at_rest(found: Comparison) -> list[str]:
-    lines = [f"{one.name} {one.at_rest * 1000:.0f} ms" for one in found.servers if one.at_rest is not None]
+    lines = [f"{server.name} {server.at_rest * 1000:.0f} ms" for server in found.servers if server.at_rest is not None]
     return ["", f"CPU time in a second at rest, all nodes: {', '.join(lines)}."] if lines else []
 
 
 def _failures(found: Comparison) -> list[str]:
     lines = [
-        f"- {one.workload}, {one.server}: {count} times: {what}"
-        for one in found.series
-        for what, count in one.failures.most_common(5)
+        f"- {series.workload}, {series.server}: {count} times: {what}"
+        for series in found.series
+        for what, count in series.failures.most_common(5)
     ]
     return ["", "Failures:", "", *lines] if lines else []
 

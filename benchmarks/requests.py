@@ -1,7 +1,7 @@
-"""`make bench-requests`: put and get against real nodes over TLS, one request at a time and many at once.
+"""`make bench-requests`: sequential and concurrent put and get against real nodes over TLS.
 
-The load runs in a process of its own, through the client that applications use. Figures depend on the machine and on
-what else it does; compare runs made together.
+The load runs in a separate process and uses the SDK. Results depend on the machine and its background load, so compare
+only runs made together.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from holdfast.benchmarks.percentiles import Figures, Target, figures, table, tar
 from holdfast.client import AsyncClient, Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
 
-# What writers feel while an operator saves a snapshot: puts with and without a save under way, by turns.
+# The effect of saving a snapshot on writers: puts alternately with and without a save in progress.
 
 WRITERS = 8
 TURNS = 3
@@ -32,8 +32,10 @@ FILL_AT_ONCE = 4
 
 
 async def while_saving(config: ClientConfig, seconds: float, state_mib: int) -> list[Figures]:
-    """Two runs on the node that the configuration names, which makes the snapshots too: without and during. The
-    state is filled with `state_mib` MiB first, which do not compress."""
+    """Measure puts without and during a snapshot save, both on the configured node.
+
+    First fills the store with `state_mib` MiB of random data.
+    """
     without, during = _Puts(), _Puts()
     async with AsyncClient(config) as client:
         await _fill(client, state_mib)
@@ -51,7 +53,7 @@ class _Puts:
         self._wall_s = 0.0
 
     async def run(self, client: AsyncClient, until: asyncio.Task[None]) -> None:
-        """Put until a task has ended."""
+        """Write until the task `until` is done."""
         began = time.perf_counter()
 
         async def writer(number: int) -> None:
@@ -110,14 +112,14 @@ def requests(nodes: int, operations: int, seconds: float, clients: int, state_mi
     ):
         cluster.start()
         cluster.wait_listening()
-        made = cluster.initialize(shares=1, threshold=1)
+        keys = cluster.initialize(shares=1, threshold=1)
         for node in cluster.nodes:
-            cluster.unseal(node, made.shares)
+            cluster.unseal(node, keys.shares)
         cluster.wait_serving()
         idle_mib = [resident_mib(node.process.pid) for node in cluster.nodes if node.process is not None]
-        rows = asyncio.run(run(cluster, made.root_token, operations, seconds, clients))
+        rows = asyncio.run(run(cluster, keys.root_token, operations, seconds, clients))
         if state_mib:
-            rows += asyncio.run(while_saving(on_leader(cluster, made.root_token), seconds, state_mib))
+            rows += asyncio.run(while_saving(on_leader(cluster, keys.root_token), seconds, state_mib))
         load_mib = [resident_mib(node.process.pid) for node in cluster.nodes if node.process is not None]
     if output == "json":
         memory = {"idle_mib": idle_mib, "after_load_mib": load_mib}
@@ -137,12 +139,12 @@ def requests(nodes: int, operations: int, seconds: float, clients: int, state_mi
 
 
 def on_leader(cluster: LocalCluster, token: str) -> ClientConfig:
-    """The configuration of a client of the leader alone."""
+    """Return a client configuration that addresses only the leader."""
     return ClientConfig(addresses=cluster.wait_serving().api_address, ca_file=cluster.ca_file, token=token)
 
 
 async def run(cluster: LocalCluster, token: str, operations: int, seconds: float, clients: int) -> list[Figures]:
-    """All runs, on the leader and on a follower."""
+    """Run all measurements on the leader and on a follower."""
     config = ClientConfig(addresses=cluster.addresses, ca_file=cluster.ca_file, token=token)
     async with AsyncClient(config) as probe:
         await probe.kv.put("bench/warm-up", VALUE)
@@ -153,12 +155,12 @@ async def run(cluster: LocalCluster, token: str, operations: int, seconds: float
         AsyncClient(dataclasses.replace(config, addresses=leader)) as on_leader,
         AsyncClient(dataclasses.replace(config, addresses=follower)) as on_follower,
     ):
-        for place, client in (("leader", on_leader), ("follower", on_follower)):
-            rows.append(await one_at_a_time(f"put, one at a time, {place}", put(client), operations))
-            rows.append(await one_at_a_time(f"get, one at a time, {place}", get(client), operations))
-        for place, client in (("leader", on_leader), ("follower", on_follower)):
-            rows.append(await many_at_once(f"put, {clients} at once, {place}", put(client), clients, seconds))
-            rows.append(await many_at_once(f"get, {clients} at once, {place}", get(client), clients, seconds))
+        for role, client in (("leader", on_leader), ("follower", on_follower)):
+            rows.append(await one_at_a_time(f"put, one at a time, {role}", put(client), operations))
+            rows.append(await one_at_a_time(f"get, one at a time, {role}", get(client), operations))
+        for role, client in (("leader", on_leader), ("follower", on_follower)):
+            rows.append(await many_at_once(f"put, {clients} at once, {role}", put(client), clients, seconds))
+            rows.append(await many_at_once(f"get, {clients} at once, {role}", get(client), clients, seconds))
     return rows
 
 
@@ -166,17 +168,17 @@ Work = Callable[[int], Awaitable[object]]
 
 
 def put(client: AsyncClient) -> Work:
-    """Writes a new version of one of 1,000 secrets."""
+    """Return an operation that writes a new version of one of 1,000 secrets."""
     return lambda number: client.kv.put(f"bench/app-{number % 1000}/db", VALUE)
 
 
 def get(client: AsyncClient) -> Work:
-    """Reads one secret, linearizably."""
+    """Return an operation that performs a linearizable read of one secret."""
     return lambda _number: client.kv.get("bench/warm-up")
 
 
 async def one_at_a_time(name: str, work: Work, operations: int) -> Figures:
-    """Each operation begins when the one before has ended."""
+    """Run the operations sequentially."""
     latencies = []
     failures = 0
     began = time.perf_counter()
@@ -191,7 +193,7 @@ async def one_at_a_time(name: str, work: Work, operations: int) -> Figures:
 
 
 async def many_at_once(name: str, work: Work, clients: int, seconds: float) -> Figures:
-    """`clients` workers, each with one operation under way, for `seconds` seconds."""
+    """Run `clients` concurrent workers for `seconds` seconds, each with one operation in flight."""
     latencies: list[float] = []
     failures = 0
     counter = iter(range(1 << 62))
@@ -211,6 +213,6 @@ async def many_at_once(name: str, work: Work, clients: int, seconds: float) -> F
 
 
 def resident_mib(pid: int) -> int:
-    """The resident memory of a process in MiB."""
+    """Return the resident memory of a process in MiB."""
     status = Path(f"/proc/{pid}/status").read_text()
     return int(next(line for line in status.splitlines() if line.startswith("VmRSS")).split()[1]) // 1024

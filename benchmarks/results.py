@@ -1,4 +1,4 @@
-"""`holdfast-bench results`: a page from the files that runs left."""
+"""`holdfast-bench results`: generates a results page from saved runs."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ from holdfast.benchmarks.record import Comparison, Record
     "--write", "page_file", type=click.Path(path_type=Path), help="Write the page here instead of showing it."
 )
 def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -> None:
-    """Make a page of what `run --json` and `scale --json` left, with each target beside its figure. Those that are no
-    ratio to another server are judged by the run with the fewest servers.
+    """Generate a page from the output of `run --json` and `scale --json`, comparing each result with its target.
+
+    Targets that are not relative to another server are evaluated on the run with the fewest servers.
 
     \b
     Example:
@@ -33,12 +34,15 @@ def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -
     """
     try:
         records = [record.from_json(file.read_bytes()) for file in files]
-        alone, found = _alone(records), _merged(records)
-        wanted = targets.read(targets_file)
-        verdicts = [targets.judge([one], found if one.beside else Record(alone, found.scale))[0] for one in wanted]
+        alone, merged = _alone(records), _merged(records)
+        all_targets = targets.read(targets_file)
+        verdicts = [
+            targets.judge([target], merged if target.beside else Record(alone, merged.scale))[0]
+            for target in all_targets
+        ]
     except (ValueError, targets.TargetsError) as error:
         raise click.ClickException(str(error)) from error
-    page = "\n".join([*_page(alone, found, verdicts), ""])
+    page = "\n".join([*_page(alone, merged, verdicts), ""])
     if page_file is None:
         click.echo(page)
     else:
@@ -46,15 +50,15 @@ def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -
 
 
 def _alone(records: Sequence[Record]) -> Comparison | None:
-    """The last run in which no other server took memory and processors from the first, if there is one."""
+    """Return the last of the comparisons with the fewest servers, which had the least resource contention."""
     comparisons = [one.comparison for one in records if one.comparison is not None]
     return min(reversed(comparisons), key=lambda one: len(one.servers), default=None)
 
 
 def _merged(records: Sequence[Record]) -> Record:
-    """The last comparison and the last scale."""
-    comparisons = [one.comparison for one in records if one.comparison is not None]
-    scales = [one.scale for one in records if one.scale is not None]
+    """Combine the last comparison and the last scale run into one record."""
+    comparisons = [run.comparison for run in records if run.comparison is not None]
+    scales = [run.scale for run in records if run.scale is not None]
     return Record(comparisons[-1] if comparisons else None, scales[-1] if scales else None)
 
 

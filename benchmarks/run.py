@@ -1,4 +1,4 @@
-"""`holdfast-bench run`: workloads on one server or on several by turns."""
+"""`holdfast-bench run`: runs workloads on one server, or on several in alternating rounds."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _SPEC = re.compile(
 
 @dataclass(frozen=True)
 class Spec:
-    """A server that was asked for."""
+    """A parsed `--server` value."""
 
     kind: str
     commit: str
@@ -53,13 +53,13 @@ class Spec:
 
 
 def parse(text: str) -> Spec:
-    """See FORMS. Raises ServerError."""
-    found = _SPEC.fullmatch(text)
-    if found is None:
+    """Parse a `--server` value in one of the FORMS. Raises ServerError."""
+    match = _SPEC.fullmatch(text)
+    if match is None:
         raise ServerError(f"{text} is not a valid server; see --help")
-    given = {name: value or "" for name, value in found.groupdict().items()}
+    groups = {name: value or "" for name, value in match.groupdict().items()}
     spec = Spec(
-        given["kind"], given["commit"], given["address"], tuple(map(int, filter(None, given["pids"].split(","))))
+        groups["kind"], groups["commit"], groups["address"], tuple(map(int, filter(None, groups["pids"].split(","))))
     )
     if spec.kind == "vault" and spec != Spec("vault", "", "", ()):
         raise ServerError("vault starts its own nodes; for a running server use vault-http=https://HOST:PORT")
@@ -71,9 +71,10 @@ def parse(text: str) -> Spec:
 
 
 def start(text: str, folder: Path, nodes: int, environment: Mapping[str, str] = os.environ) -> Server:
-    """The server that `text` names, ready for requests. Raises ServerError.
+    """Start or connect to the server that `text` specifies, and prepare it for requests. Raises ServerError.
 
-    environment: HOLDFAST_TOKEN and HOLDFAST_CACERT, VAULT_TOKEN and VAULT_CACERT for those that run already."""
+    environment: supplies HOLDFAST_TOKEN and HOLDFAST_CACERT, or VAULT_TOKEN and VAULT_CACERT, for a running server.
+    """
     spec = parse(text)
     if spec.kind == "vault":
         return StartedVault(folder, nodes)
@@ -139,7 +140,7 @@ def run(
     """
     chosen = list(WORKLOADS.values()) if "all" in names else [WORKLOADS[name] for name in names or ("get", "put")]
     try:
-        aims = [] if targets_file is None else targets.read(targets_file)
+        run_targets = [] if targets_file is None else targets.read(targets_file)
     except targets.TargetsError as error:
         raise click.ClickException(str(error)) from error
     began = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
@@ -158,23 +159,23 @@ def run(
                 _say(f"{server.name}: writing the secrets that are read")
                 fill(server, range(max(workload.secrets for workload in chosen)))
             served = [idle(server) for server in servers]
-            series = [one for workload in chosen for one in _measured(servers, workload, settings)]
+            series = [result for workload in chosen for result in _measured(servers, workload, settings)]
         except (ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
     machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
-    found = record.Comparison(began, commit(), machine, settings, served, series)
-    kept = record.Record(comparison=found)
+    comparison = record.Comparison(began, commit(), machine, settings, served, series)
+    run_record = record.Record(comparison=comparison)
     if json_file is not None:
-        json_file.write_bytes(record.to_json(kept))
-    click.echo(report.markdown(found))
+        json_file.write_bytes(record.to_json(run_record))
+    click.echo(report.markdown(comparison))
     if targets_file is not None:
-        click.echo("\n" + targets.markdown(targets.judge(aims, kept)))
+        click.echo("\n" + targets.markdown(targets.judge(run_targets, run_record)))
     if png_file is not None:
-        draw(found, png_file)
+        draw(comparison, png_file)
 
 
 def _measured(servers: Sequence[Server], workload: Workload, plan: Plan) -> Sequence[Series]:
-    """Nothing when a server fails at it, so that what was measured before is not lost."""
+    """Run one workload. Return no series if a server fails, so that earlier results are not lost."""
     try:
         return compare(servers, workload, plan, _say)
     except (ServerError, ConnectionLost) as error:

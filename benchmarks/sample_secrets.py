@@ -1,5 +1,4 @@
-"""The secrets that benchmarks write and expect to read. Each has a content of its own, so that an answer about another
-one is noticed."""
+"""The secrets that benchmarks write and read. Each is unique, so that a response with the wrong secret is detected."""
 
 from __future__ import annotations
 
@@ -11,20 +10,20 @@ IN_A_FOLDER = 10_000
 
 
 def folder(number: int) -> str:
-    """The folder that a secret is in, with `IN_A_FOLDER` others."""
+    """Return the folder of a secret. Each folder holds `IN_A_FOLDER` secrets."""
     return f"{TOP}/team-{number // IN_A_FOLDER}"
 
 
 def path(number: int) -> str:
-    """Where a secret is, below the mount."""
+    """Return the path of a secret, relative to the mount."""
     return f"{folder(number)}/app-{number}"
 
 
 def content(number: int) -> dict[str, str]:
-    """What it holds: as much as a typical login to a database."""
+    """Return the data of a secret, about the size of typical database credentials."""
     return {"username": f"app-{number}", "password": hashlib.sha256(str(number).encode()).hexdigest()[:24]}
 
 
 def encoded(number: int) -> bytes:
-    """The content as JSON without spaces."""
+    """Return the data of a secret as compact JSON."""
     return json.dumps(content(number), separators=(",", ":")).encode()

@@ -1,4 +1,4 @@
-"""`holdfast-bench scale`: a cluster with ten thousand secrets and one with many more, side by side."""
+"""`holdfast-bench scale`: compares a cluster of 10,000 secrets with a much larger one."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from holdfast.benchmarks.workloads.streams import stream
 
 
 def markdown(found: Scale) -> str:
-    """A row for each figure, a column for each number of secrets."""
+    """Return a table with a row for each metric and a column for each number of secrets."""
     compared = len(found.steps) > 1
     head = [f"{step.secrets:,} secrets" for step in found.steps] + ["ratio"] * compared
     lines = [
@@ -46,7 +46,7 @@ def markdown(found: Scale) -> str:
         if compared:
             cells.append(f"{rows[-1][name] / first:.2f}" if first else "-")
         lines.append(f"| {name} | {' | '.join(cells)} |")
-    failed = sum(one.failures.total() for step in found.steps for one in step.series)
+    failed = sum(series.failures.total() for step in found.steps for series in step.series)
     return "\n".join([*lines, "", f"Failed requests: {failed}."])
 
 
@@ -59,20 +59,20 @@ def _figures(step: Step) -> dict[str, float]:
         "restart of all nodes until they serve, s": step.restart_s,
         "snapshot saved, s": step.snapshot_s,
         "snapshot, MiB": step.snapshot_mib,
-        **{f"{name}, p95 ms": step.p95_ms(name) for name in dict.fromkeys(one.workload for one in step.series)},
+        **{f"{name}, p95 ms": step.p95_ms(name) for name in dict.fromkeys(series.workload for series in step.series)},
     }
 
 
 FIRST = 10_000
-"""What larger numbers are compared with."""
+"""The baseline number of secrets."""
 
 _ONCE, _AGAIN = 500, 1000
-"""How many secrets a round reads for the first time, and how many all rounds read and write again and again."""
+"""The number of secrets that each round reads cold, and the size of the hot set that all rounds read and write."""
 
 _PROGRESS = 5000
 
 _IDLE_S, _IDLE_CPU, _REST_S_MAX = 3, 0.15, 600
-"""Nodes rest that use together less than a seventh of a processor for three seconds. Waited for ten minutes at most."""
+"""The nodes are idle once they use less than 0.15 cores in total for three seconds. The timeout is ten minutes."""
 
 
 @click.command()
@@ -106,7 +106,7 @@ def scale(
     json_file: Path | None,
     directory: Path | None,
 ) -> None:
-    """Load many secrets into a cluster, and compare what it needs and how it answers with one that has ten thousand.
+    """Load many secrets into a cluster, and compare its resource usage and latency with a cluster of 10,000 secrets.
 
     \b
     Examples:
@@ -126,20 +126,22 @@ def scale(
         except (ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
     machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
-    found = Scale(began, commit(), machine, nodes, steps)
+    result = Scale(began, commit(), machine, nodes, steps)
     if json_file is not None:
-        json_file.write_bytes(record.to_json(record.Record(scale=found)))
-    click.echo(markdown(found))
+        json_file.write_bytes(record.to_json(record.Record(scale=result)))
+    click.echo(markdown(result))
 
 
 def _measured(clusters: Mapping[int, StartedHoldfast], loading: tuple[int, int], plan: Plan, say: Say) -> list[Step]:
-    """Load so many secrets into each of the clusters, and ask them by turns. loading: writes under way, and secrets in
-    each of them."""
+    """Load each cluster with its number of secrets, then measure the clusters in alternating rounds.
+
+    loading: the number of concurrent writes, and the number of secrets per write.
+    """
     loads = [_load(cluster, secrets, loading, say) for secrets, cluster in clusters.items()]
     say("waiting until the nodes have put the secrets in order")
     _rest(clusters.values())
-    asked = list(clusters.values())
-    series = [one for workload in _workloads(clusters) for one in compare(asked, workload, plan, say)]
+    servers = list(clusters.values())
+    series = [result for workload in _workloads(clusters) for result in compare(servers, workload, plan, say)]
     steps = []
     for (secrets, cluster), (load_s, load_cpu_s) in zip(clusters.items(), loads, strict=True):
         say(f"{cluster.name}: a snapshot")
@@ -157,14 +159,14 @@ def _measured(clusters: Mapping[int, StartedHoldfast], loading: tuple[int, int],
                 restart_s=restart_s,
                 snapshot_s=snapshot_s,
                 snapshot_mib=snapshot_mib,
-                series=[one for one in series if one.server == cluster.name],
+                series=[result for result in series if result.server == cluster.name],
             )
         )
     return steps
 
 
 def _load(cluster: StartedHoldfast, secrets: int, loading: tuple[int, int], say: Say) -> tuple[float, float]:
-    """Seconds, and CPU seconds of the nodes."""
+    """Load the secrets, and return the elapsed seconds and the nodes' CPU seconds."""
     pids, (at_once, batch) = cluster.pids(), loading
     began, cpu_began = time.perf_counter(), cpu_s(pids)
     for first in range(0, secrets, _PROGRESS):
@@ -180,7 +182,7 @@ def _load(cluster: StartedHoldfast, secrets: int, loading: tuple[int, int], say:
 
 
 def _rest(clusters: Iterable[StartedHoldfast]) -> None:
-    """Wait until the stores compact no more what was loaded, which a cluster in use does little by little."""
+    """Wait for compaction after the bulk load to finish. A production cluster compacts gradually."""
     pids, began = [pid for cluster in clusters for pid in cluster.pids()], time.perf_counter()
     idle = 0
     while idle < _IDLE_S and time.perf_counter() - began < _REST_S_MAX:
@@ -190,13 +192,15 @@ def _rest(clusters: Iterable[StartedHoldfast]) -> None:
 
 
 def _workloads(servers: Mapping[int, Server]) -> Sequence[Workload]:
-    """Requests for secrets all over the store, and for a folder that is as large on each of the servers, by the number
-    of secrets that they have."""
+    """Return workloads that access secrets across the whole store and list a folder of equal size on each server.
+
+    servers: keyed by their number of secrets.
+    """
     samples = {id(server.calls): Random(secrets).sample(range(secrets), FIRST) for secrets, server in servers.items()}
-    unasked = {calls: iter(sample[_AGAIN:]) for calls, sample in samples.items()}
+    unread = {calls: iter(sample[_AGAIN:]) for calls, sample in samples.items()}
 
     def first_gets(calls: Calls, _chance: Random) -> Sequence[Call]:
-        return [calls.get(number) for number in islice(unasked[id(calls)], _ONCE)]
+        return [calls.get(number) for number in islice(unread[id(calls)], _ONCE)]
 
     def lists(calls: Calls, _chance: Random) -> Sequence[Call]:
         return [calls.list(sample_secrets.folder(0), sample_secrets.IN_A_FOLDER)]

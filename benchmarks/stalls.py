@@ -45,7 +45,7 @@ class Stall:
 
     @property
     def longest_ms(self) -> float:
-        """The longer of the two."""
+        """The longer of the leader's and the follower's stall."""
         return max(self.leader_ms, self.follower_ms or 0.0)
 
 
@@ -79,7 +79,7 @@ def stalls(nodes: int, rounds: int, only: str, format_: str) -> None:
 
 
 def format_table(results: Sequence[Stall]) -> str:
-    """A table for people."""
+    """Format the results as a text table."""
     lines = [
         f"{'request':<50}{'token':<7}{'status':<20}{'leader ms':>10}{'follower ms':>13}  target {TARGET_MS:.0f} ms"
     ]
@@ -146,7 +146,7 @@ def _connect(cluster: LocalCluster, node: LocalNode) -> Iterator[http.client.HTT
 
 
 def _send(cluster: LocalCluster, node: LocalNode, request: ExpensiveRequest) -> tuple[str, bytes]:
-    """The status and the body of the response."""
+    """Send the request, and return the status and body of the response."""
     if request.method == "gRPC":
         credentials = grpc.ssl_channel_credentials(cluster.ca_file.read_bytes())
         with grpc.secure_channel(node.api_address, credentials) as channel:
@@ -165,7 +165,7 @@ def _send(cluster: LocalCluster, node: LocalNode, request: ExpensiveRequest) -> 
 
 
 def _write(cluster: LocalCluster, token: str, path: str, data: Mapping[str, Any] | bytes) -> dict[str, Any]:
-    """A write that prepares the cluster; the data of its response."""
+    """Send a setup write and return the data of its response."""
     body = data if isinstance(data, bytes) else json.dumps(data).encode()
     status, response = _send(cluster, cluster.wait_serving(), ExpensiveRequest("", "POST", f"/v1/{path}", body, token))
     if status not in ("200", "204"):

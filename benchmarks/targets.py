@@ -1,4 +1,4 @@
-"""Figures beside what they should be (`targets.yaml`)."""
+"""Evaluates results against the performance targets in `targets.yaml`."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from holdfast.benchmarks.record import Comparison, Record, Series
 DEFAULT = Path(__file__).with_name("targets.yaml")
 
 SCALE = "scale"
-"""Stands for a workload where a figure is one of `holdfast-bench scale` (`Scale.figure`)."""
+"""The pseudo-workload for results of `holdfast-bench scale` (`Scale.figure`)."""
 
 REST = "rest"
-"""Stands for a workload of nothing. busiest_ms: the CPU time of the busiest node in a second, in milliseconds."""
+"""The pseudo-workload of an idle cluster. Its `busiest_ms` is the busiest node's CPU milliseconds per second."""
 
 _SCALE_FIGURES = ("secrets", "first get", "get", "put", "list")
 
@@ -33,12 +33,12 @@ _FIGURES: Mapping[str, Callable[[Series], float | None]] = {
 
 
 class TargetsError(Exception):
-    """A file of targets cannot be used; the message says why."""
+    """A targets file is unreadable or invalid."""
 
 
 @dataclass(frozen=True)
 class Target:
-    """See targets.yaml."""
+    """A performance target. The header of targets.yaml describes the fields."""
 
     name: str
     workload: str
@@ -57,7 +57,11 @@ class Target:
 
 @dataclass(frozen=True)
 class Verdict:
-    """measured: None when the runs do not show it. yardstick: what the figure was divided by, if it was."""
+    """The evaluation of a target.
+
+    measured: None if the runs did not measure the value.
+    yardstick: the baseline that the value was divided by, if any.
+    """
 
     target: Target
     aim: str
@@ -67,7 +71,7 @@ class Verdict:
 
 
 def read(path: Path) -> list[Target]:
-    """The targets of a file. Raises TargetsError."""
+    """Read the targets from a file. Raises TargetsError."""
     try:
         return msgspec.convert(yaml.safe_load(path.read_text()), list[Target])
     except (OSError, yaml.YAMLError, ValueError) as error:
@@ -75,17 +79,17 @@ def read(path: Path) -> list[Target]:
 
 
 def judge(targets: Sequence[Target], found: Record) -> list[Verdict]:
-    """Each target beside the figure of the first server that was measured."""
+    """Evaluate each target against the results of the first server."""
     return [_judged(target, found) for target in targets]
 
 
 def markdown(verdicts: Sequence[Verdict]) -> str:
-    """A table for people."""
+    """Format the verdicts as a Markdown table."""
     lines = ["| target | aim | measured | yardstick | |", "|---|---|---|---|---|"]
-    for one in verdicts:
-        measured = "-" if one.measured is None else _shown(one.measured)
-        result = "not measured" if one.measured is None else "**pass**" if one.reached else "**FAIL**"
-        lines.append(f"| {one.target.name} | {one.aim} | {measured} | {one.yardstick or '-'} | {result} |")
+    for verdict in verdicts:
+        measured = "-" if verdict.measured is None else _shown(verdict.measured)
+        result = "not measured" if verdict.measured is None else "**pass**" if verdict.reached else "**FAIL**"
+        lines.append(f"| {verdict.target.name} | {verdict.aim} | {measured} | {verdict.yardstick or '-'} | {result} |")
     return "\n".join(lines)
 
 
@@ -111,7 +115,7 @@ def _at_rest_ms(comparison: Comparison | None) -> float | None:
 
 
 def _beside(target: Target, comparison: Comparison | None) -> Verdict:
-    """The ratio to the first yardstick that ran."""
+    """Evaluate a relative target against the first of its baseline servers that was measured."""
     for server, at_most in target.beside.items():
         mine = _figure(target, comparison, target.workload)
         theirs = _figure(target, comparison, target.workload, server)
@@ -122,7 +126,7 @@ def _beside(target: Target, comparison: Comparison | None) -> Verdict:
 
 
 def _ratio(comparison: Comparison, target: Target, server: str) -> float | None:
-    """CPU times are divided round by round, as in the report: what else the machine did then concerns both."""
+    """Return the median of the per-round CPU time ratios, as in the report. Background load affects both sides."""
     mine, theirs = (comparison.of(target.workload, name) for name in (comparison.servers[0].name, server))
     if target.figure != "cpu_us" or mine is None or theirs is None:
         return None
@@ -139,7 +143,7 @@ def _compared(target: Target, measured: float | None, yardstick: str) -> Verdict
 
 
 def _figure(target: Target, comparison: Comparison | None, workload: str, server: str = "") -> float | None:
-    """Of the first server unless one is named."""
+    """Return the target's metric for `server`, by default the first server."""
     if comparison is None:
         return None
     series = comparison.of(workload, server or comparison.servers[0].name)
@@ -147,5 +151,5 @@ def _figure(target: Target, comparison: Comparison | None, workload: str, server
 
 
 def _shown(figure: float) -> str:
-    """With four digits; whole where it has more before the point."""
+    """Format with four significant digits, or as an integer from 1,000 upwards."""
     return f"{figure:,.0f}" if figure >= 1000 else f"{figure:.4g}"

@@ -1,12 +1,12 @@
-# What Holdfast aims at. `holdfast-bench run --targets` and `holdfast-bench results` say for each whether it is reached.
+# Performance targets. `holdfast-bench run --targets` and `holdfast-bench results` report whether each is met.
 #
-# figure: cpu_us (server CPU time of an operation), p95_ms, p99_ms, max_ms, per_second, secrets_per_cpu_s, or of
-#   `holdfast-bench scale` (workload: scale) secrets, or first get, get, put or list: its p95 in relation to that with 10,000.
-#   Or of nodes that nobody asks anything (workload: rest) busiest_ms: the CPU time in a second of the one that uses most.
+# figure: cpu_us (server CPU time per operation), p95_ms, p99_ms, max_ms, per_second, secrets_per_cpu_s. For
+#   `holdfast-bench scale` (workload: scale): secrets, or first get, get, put or list (p95 relative to 10,000 secrets).
+#   For idle nodes (workload: rest): busiest_ms, the CPU milliseconds per second of the busiest node.
 # at_most, at_least: a number.
-# beside: instead, the most that the figure may be of another server's in the same run. The first server that was
-#   measured is the yardstick; the output says which.
-# beside_workload: the number is for the figure divided by that of another workload.
+# beside: alternatively, the maximum ratio to another server in the same run. The first listed server that was
+#   measured is the baseline; the output names it.
+# beside_workload: the limit applies to the ratio to another workload.
 
 # As a Vault cluster is described: p95 of 10 to 50 ms, 10,000 requests a second, cached secrets within 10 ms.
 - {name: a read within 50 ms, workload: get, figure: p95_ms, at_most: 50}
@@ -17,7 +17,7 @@
 - {name: a cached secret within 10 ms, workload: sdk-cached-get, figure: p99_ms, at_most: 10}
 - {name: secrets held, workload: scale, figure: secrets, at_least: 100000}
 
-# Beside Vault or OpenBao. 4d218e3 was measured beside OpenBao, so that its ratios say the same where neither runs.
+# Relative to Vault or OpenBao. 4d218e3 was calibrated against OpenBao, and is the baseline if neither is available.
 - name: CPU time of a read
   workload: get
   figure: cpu_us

@@ -115,9 +115,10 @@ class Node:
     """A node of the cluster. Construct it inside a running event loop, `start` it, and `stop` it once."""
 
     def __init__(self, config: NodeConfig, runtime: Runtime | None = None, *, config_file: Path | None = None) -> None:
-        """config_file: the node.yaml that `config` came from.
+        """Open the stores and connect the components. `config_file` is the node.yaml that `config` was read from.
 
-        Raises ConfigError when the data folder or a plug-in cannot be used, Fatal when what is stored is damaged."""
+        Raises ConfigError if the data folder or a plug-in cannot be used, and Fatal if the stored data is corrupt.
+        """
         self._runtime = runtime = replace(runtime or Runtime(), on_fatal=self._on_fatal)
         self._config = config
         self._config_file = config_file
@@ -126,7 +127,7 @@ class Node:
         self._hsm = None if config.hsm is None else Hsm(config.hsm, memory=memory)
         self._plugins = plugins.load(config.plugins, self._hsm)
         self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
-        """Resolved when the node must stop at once (law 7)."""
+        """Resolved when the node must stop immediately (law 7, fail stop)."""
 
         self._open_data_folder()
         self._connect_peers()
@@ -140,7 +141,7 @@ class Node:
         self._wire_gateways()
 
     def _open_data_folder(self) -> None:
-        """The data folder, locked, and the stores in it."""
+        """Lock the data folder and open its stores."""
         config = self._config
         self._held = ExitStack()
         with ExitStack() as undo:
@@ -159,7 +160,7 @@ class Node:
             undo.pop_all()
 
     def _connect_peers(self) -> None:
-        """The metrics that the other parts write to, the certificates, and the network between nodes."""
+        """Create the metrics, load the certificates and set up the peer network."""
         config, runtime = self._config, self._runtime
         self._metrics = Metrics(version=holdfast.__version__)
         self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime)
@@ -176,7 +177,7 @@ class Node:
         self._certificates.on_reload(self._network.reload_certificates)
 
     def _join_consensus(self) -> None:
-        """The log and its replicated state, and the seal over it."""
+        """Create the Raft log, its state machine and the seal."""
         config, runtime = self._config, self._runtime
         self._raft = RaftNode(
             member=Member(
@@ -202,7 +203,7 @@ class Node:
         self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
 
     def _plan_leader_work(self) -> None:
-        """What this node does by itself while it leads."""
+        """Create the background jobs that this node runs while it is the leader."""
         self._upkeep = Upkeep(
             self._plugins,
             consensus=self._consensus,
@@ -214,7 +215,7 @@ class Node:
         )
 
     def _open_audit(self) -> None:
-        """The audit devices, and the disks that they and the data folder are on."""
+        """Set up the audit devices and the disk space checks for them and the data folder."""
         config, runtime = self._config, self._runtime
         self._auditing = Auditing(
             node_id=config.node_id,
@@ -234,7 +235,7 @@ class Node:
         self._metrics.watch_disk(lambda: self._disk.room_bytes)
 
     def _guard_keys(self) -> None:
-        """Who may have the root key, and when it is dropped and asked for."""
+        """Set up access to the root key: joining, sealing and unsealing."""
         config, runtime = self._config, self._runtime
         self._joining = Joining(config, consensus=self._consensus, barrier=self._barrier, runtime=runtime)
         self._sealing = Sealing(
@@ -253,7 +254,7 @@ class Node:
         )
 
     def _prepare_snapshots(self) -> None:
-        """Snapshots: made, restored, and taken by the clock."""
+        """Set up saving, restoring and scheduling snapshots."""
         config, runtime = self._config, self._runtime
         self._snapshots = SnapshotMaker(
             self._raft, node_id=config.node_id, version=holdfast.__version__, runtime=runtime
@@ -277,7 +278,7 @@ class Node:
             )
 
     def _make_leader_loops(self) -> None:
-        """The loops of what was planned. They run from `start` on."""
+        """Create the loops that run the leader's background jobs after `start`."""
         runtime = self._runtime
         self._leader_loop = loop = partial(LeaderLoop, runtime=runtime, on_failure=self._metrics.leader_work_failed)
         self._versions = VersionHistory(holdfast.__version__, self._consensus, self._barrier, runtime)
@@ -294,7 +295,7 @@ class Node:
             self._loops.append(loop("snapshots", self._schedule.step))
 
     def _serve_requests(self) -> None:
-        """The one path of all requests, and the watches beside it."""
+        """Create the request pipeline and the watches."""
         config, runtime = self._config, self._runtime
         self._core = Core(
             node_id=config.node_id,
@@ -344,7 +345,7 @@ class Node:
         return self._handle(request)
 
     def _operator_mounts(self) -> Sequence[SystemMount]:
-        """What operators do to this node and to its cluster, as paths of `sys/`."""
+        """Return the `sys/` mounts for operating this node and its cluster."""
         consensus, runtime = self._consensus, self._runtime
         return [
             *SealPaths(
@@ -391,12 +392,16 @@ class Node:
             self.fatal.set_result(error)
 
     def _accepts(self, _node_id: str, kind: Kind) -> bool:
-        """A node without contact with a leader (it joins, or the members changed while it was away) listens to Raft
-        messages of every node that the cluster CA vouches for: one of them may lead. Calls are for members alone."""
+        """Return whether to accept a message from a node that is not a known member.
+
+        A node without leader contact (it is joining, or membership changed while it was down) accepts Raft messages
+        from any node with a certificate from the cluster CA, because that node may be the leader. RPCs are accepted
+        only from members.
+        """
         return kind is Kind.RAFT and self._raft.accepts_unknown_peers()
 
     def _barrier(self) -> Barrier:
-        """The open barrier. Raises Uninitialized or Sealed."""
+        """Return the unsealed barrier. Raises Uninitialized or Sealed."""
         try:
             return self._sealing.barrier
         except Uninitialized:
@@ -435,14 +440,14 @@ class Node:
         )
 
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
-        """A restore, or a member's snapshot: nothing that was read before counts, nor do keys that were replaced."""
+        """Invalidate cached state after a restore or snapshot install, and seal if the keys were replaced."""
         self._core.forget()
         self._watches.disturbed()
         if keys_replaced:
             self._seal.seal("a snapshot with other keys was restored: unseal with the shares that belong to it")
 
     def _wire_gateways(self) -> None:
-        """What speaks to clients, over the layers below, and the health and metrics that describe them."""
+        """Create the client gateways, with their health checks and metrics."""
         self._grpc_health = GrpcHealth(services=services.NAMES, state=lambda: self._health().state)
         snapshots = SnapshotStreams(
             self._config.node_id,
@@ -526,20 +531,21 @@ class Node:
         )
 
     def _leader_elsewhere(self) -> str:
-        """Where clients reach the node that leads; empty when none is known, or this one does."""
+        """Return the leader's API address, or an empty string if the leader is unknown or is this node."""
         status = self._consensus.status()
         if status.role is Role.LEADER:
             return ""
         return next((p.member.api_address for p in status.peers if p.member.node_id == status.leader_id), "")
 
     def reload_certificates(self) -> None:
-        """Read the certificates again (SIGHUP)."""
+        """Reload the certificates (SIGHUP)."""
         self._certificates.reload()
 
     async def start(self) -> None:
-        """Start everything, lower layers first: who listens can serve. Returns when the client port is open.
+        """Start the components, lower layers first, and return once the client port is open and can serve.
 
-        Raises ConfigError when a port cannot be bound, HoldfastError when a part cannot start."""
+        Raises ConfigError if a port cannot be bound, and HoldfastError if a component cannot start.
+        """
         await self._network.start()
         await self._raft.start()
         self._replication.start()
@@ -561,7 +567,9 @@ class Node:
             await _bound("metrics.bind", self._metrics_server.start)
 
     async def stop(self) -> None:
-        """Leave in order: turn clients away, let calls end, hand leadership on, drop the keys, close the books."""
+        """Shut down gracefully: reject new clients, drain requests, transfer leadership, drop the keys, close the
+        stores.
+        """
         log.info("stopping")
         await self._grpc_health.stop()
         await self._watches.stop()
@@ -574,13 +582,13 @@ class Node:
         log.info("stopped")
 
     async def discard(self) -> None:
-        """After a start that failed: end what has begun."""
+        """Stop the components that were started before `start` failed."""
         await self._close_to_clients(0.0)
         await self._stop_parts()
         self._held.close()
 
     async def abandon(self) -> None:
-        """After a fatal error: let the answers out that report it, and touch nothing else."""
+        """After a fatal error, send the responses that report it and change nothing else."""
         await self._close_to_clients(FATAL_DRAIN_TIMEOUT_S)
 
     async def _close_to_clients(self, drain_s: float) -> None:
@@ -591,7 +599,7 @@ class Node:
             await listener.stop()
 
     async def _stop_parts(self) -> None:
-        """Those above first; who has not begun has nothing to end."""
+        """Stop the components, upper layers first. Stopping a component that never started does nothing."""
         self._loop_lag.stop()
         await self._watches.stop()
         for loop in self._loops:
@@ -616,12 +624,12 @@ class Node:
                 return
             successor = await self._consensus.transfer_leadership(timeout_s=TRANSFER_TIMEOUT_S)
             log.info("handed leadership on", leader_id=successor)
-        except HoldfastError as error:  # Unavailable from a node that was asked to stop before it had started
+        except HoldfastError as error:  # Unavailable if the node is stopped before it has started
             log.info("leadership was not handed on; the others will elect", reason=error.reason)
 
     @property
     def version(self) -> str:
-        """What runs here, as it is shown."""
+        """The version of this node, for display."""
         return holdfast.__version__
 
     @property
@@ -635,7 +643,7 @@ class Node:
             self._watches.disturbed()
             if self._hsm is not None:
                 self._hsm.close()
-            if status.last_seal_reason or status.role is Role.LEADER:  # it held keys, or has just made them
+            if status.last_seal_reason or status.role is Role.LEADER:  # the node held or just generated keys
                 overwrite_freed_memory_soon()
             self._auditing.sealed(status.last_seal_reason)
         else:

@@ -1,1 +1,1 @@
-"""The servers that are measured: how each is started or found, and how it wants to be asked."""
+"""The servers under test: how to start or connect to each, and how to encode its requests."""

@@ -1,4 +1,4 @@
-"""An older commit of this project, in a folder of its own, run with the packages of today's virtual environment."""
+"""Extracts an older commit of this project and runs it with the packages of the current virtual environment."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LocalCluster.create(Path(sys.argv[1]), int(sys.argv[2]))
 
 
 def check_out(ref: str, folder: Path) -> Path:
-    """Put the files of a commit into `folder`; what to put in front of PYTHONPATH to run them."""
+    """Extract a commit into `folder`, and return the directory to prepend to PYTHONPATH."""
     done = subprocess.run(
         ["git", "-C", str(_ROOT), "archive", "--format=tar", f"{ref}^{{commit}}"],  # noqa: S607
         capture_output=True, check=False,
@@ -33,22 +33,22 @@ def check_out(ref: str, folder: Path) -> Path:
 
 
 def create_cluster(source: Path, folder: Path, nodes: int) -> None:
-    """Make a local cluster's files with that commit's own code, which knows its configuration best."""
+    """Create a local cluster's files with the older commit's code, so that the configuration matches that commit."""
     done = subprocess.run(
         [sys.executable, "-c", _CREATE, str(folder), str(nodes)],
         env=environment(source), capture_output=True, text=True, check=False,
     )  # fmt: skip
     if done.returncode != 0:
-        raise ServerError(f"the older commit does not run with today's packages: {done.stderr.strip()[-500:]}")
+        raise ServerError(f"the older commit does not run with the installed packages: {done.stderr.strip()[-500:]}")
 
 
 def environment(source: Path) -> dict[str, str]:
-    """What makes a Python import that commit."""
+    """Return an environment in which Python imports the older commit."""
     return {**os.environ, "PYTHONPATH": str(source)}
 
 
 def commit() -> str:
-    """The commit of the code that runs, with `+` when files differ from it; empty when this is no checkout."""
+    """Return the current commit, with `+` if the working tree is dirty, or an empty string outside a checkout."""
     done = subprocess.run(
         ["git", "-C", str(_ROOT), "describe", "--always", "--abbrev=40", "--dirty=+", "--exclude=*"],  # noqa: S607
         capture_output=True, text=True, check=False,

@@ -1,4 +1,4 @@
-"""What the measurements see of a server."""
+"""The interface between workloads and the servers under test."""
 
 from __future__ import annotations
 
@@ -11,17 +11,20 @@ from holdfast.client import ClientConfig
 
 
 class ServerError(Exception):
-    """A server could not be started or prepared; the message says why."""
+    """A server could not be started or prepared."""
 
 
 class NotOffered(Exception):
-    """A server has nothing like what a workload asks for; the message says what."""
+    """A server lacks a feature that a workload needs. The message names the feature."""
 
 
 @dataclass(frozen=True)
 class Access:
-    """What the benchmark was given to use a server with. token: an ordinary one, which a policy allows the secrets of
-    the benchmark and nothing else. encrypts: whether the server has a transit engine."""
+    """The credentials that the benchmark uses.
+
+    token: a non-root token whose policy allows only the benchmark's paths.
+    encrypts: whether the server has a transit engine.
+    """
 
     token: str = field(repr=False)
     role_id: str = field(repr=False)
@@ -31,17 +34,17 @@ class Access:
 
 
 class Admin(Protocol):
-    """Vault's paths, with a token that may prepare a server."""
+    """Access to Vault API paths with a token that may configure the server."""
 
     def write(self, path: str, data: dict[str, Any]) -> dict[str, Any]:
-        """The whole answer, with `data` and `auth`. Raises ServerError."""
+        """Write to a path and return the full response, with `data` and `auth`. Raises ServerError."""
 
     def read(self, path: str) -> dict[str, Any]:
-        """The same of a read."""
+        """Read a path and return the full response."""
 
 
 class Calls(Protocol):
-    """Requests of one server's interface, ready to send. `number`: of a secret (`sample_secrets.py`)."""
+    """Builds encoded requests for one server's API. `number` identifies a secret in `sample_secrets.py`."""
 
     def get(self, number: int) -> Call:
         """Read the current version."""
@@ -53,47 +56,46 @@ class Calls(Protocol):
         """Read several secrets with one request. Raises NotOffered."""
 
     def put_many(self, numbers: Sequence[int]) -> Call:
-        """Write secrets that are not there yet with one request. Raises NotOffered."""
+        """Create several new secrets with one request. Raises NotOffered."""
 
     def encrypt_many(self, count: int) -> Call:
-        """Encrypt so many passwords with one request. Raises NotOffered."""
+        """Encrypt `count` passwords with one request. Raises NotOffered."""
 
     def list(self, folder: str, names: int) -> Call:
-        """List a folder that has so many names, page after page."""
+        """List all pages of a folder that contains `names` entries."""
 
     def watch(self, number: int) -> Call:
         """Watch for changes of a secret. Raises NotOffered."""
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:
-        """Log in with a role id and a secret id; then read these secrets with the new token, one after the other."""
+        """Log in with AppRole, then read the secrets in `then_get` sequentially with the new token."""
 
     def login_person(self) -> Call:
         """Log in with a user name and a password."""
 
 
 class Server(Protocol):
-    """A server that is up."""
+    """A running server."""
 
     @property
     def name(self) -> str:
-        """As it was asked for."""
+        """The server's name in reports."""
 
     @property
     def calls(self) -> Calls:
-        """How it wants to be asked."""
+        """The request builder for the server's API."""
 
     def pids(self) -> Sequence[int]:
-        """Its processes on this machine, of all nodes; none when they are not known."""
+        """Return the local process IDs of all nodes, or an empty sequence if they are unknown."""
 
     def connect(self, count: int, at_once: int) -> list[Connection]:
-        """New connections to the node that takes writes: so many, or as many as `at_once` requests need if that is
-        more."""
+        """Open `count` connections to the leader, or more if `at_once` concurrent requests need more."""
 
     def connect_everywhere(self, count: int) -> list[Connection]:
-        """The same, spread over all nodes. Raises NotOffered where only one node answers."""
+        """Open connections spread over all nodes. Raises NotOffered if only one node serves requests."""
 
     def sdk(self) -> ClientConfig:
-        """How the Python SDK reaches that node. Raises NotOffered."""
+        """Return the Python SDK configuration for the leader. Raises NotOffered."""
 
     def close(self) -> None:
-        """End what was started for it."""
+        """Stop any processes that were started for this server."""

@@ -1,4 +1,4 @@
-"""What every server is prepared with: a policy, an ordinary token, a machine's login and a person's."""
+"""The setup of every server: a policy, a non-root token, an AppRole role and a userpass user."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from holdfast.benchmarks.servers.contract import Access, Admin, ServerError
 
 NAME = "bench"
 MACHINES, PERSONS = f"{NAME}-approle", f"{NAME}-userpass"
-"""Where the auth methods are."""
+"""The mount paths of the auth methods."""
 ENCRYPT = f"{NAME}-transit/encrypt/{NAME}"
-"""Where passwords are encrypted."""
+"""The transit encryption path."""
 IMPORT = "secret/import"
-"""Where many secrets are written at once."""
+"""The bulk import path."""
 
 _TOP = sample_secrets.TOP
 _POLICY = f"""
@@ -26,7 +26,7 @@ path "{ENCRYPT}" {{ capabilities = ["update"] }}
 
 
 def prepare(admin: Admin) -> Access:
-    """Make them. A server that was prepared before is prepared anew."""
+    """Create the fixtures, overwriting those of an earlier run, and return the credentials."""
     admin.write(f"sys/policies/acl/{NAME}", {"policy": _POLICY})
     for kind, path in (("approle", MACHINES), ("userpass", PERSONS)):
         if f"{path}/" not in _enabled(admin):
@@ -35,23 +35,23 @@ def prepare(admin: Admin) -> Access:
     admin.write(role, policies)
     password = token_urlsafe(18)
     admin.write(f"auth/{PERSONS}/users/{NAME}", {"password": password, **policies})
-    made = admin.write("auth/token/create", {"policies": [NAME], "ttl": "24h", "no_parent": True})
+    response = admin.write("auth/token/create", {"policies": [NAME], "ttl": "24h", "no_parent": True})
     try:
         return Access(
-            token=made["auth"]["client_token"],
+            token=response["auth"]["client_token"],
             role_id=admin.read(f"{role}/role-id")["data"]["role_id"],
             secret_id=admin.write(f"{role}/secret-id", {})["data"]["secret_id"],
             password=password,
             encrypts=_has_transit(admin),
         )
     except (KeyError, TypeError):
-        raise ServerError("the server answered without a token, a role id or a secret id") from None
+        raise ServerError("the server's response has no token, role ID or secret ID") from None
 
 
 def _has_transit(admin: Admin) -> bool:
     mount = ENCRYPT.partition("/")[0]
     try:
-        if f"{mount}/" not in (found := admin.read("sys/mounts")).get("data", found):
+        if f"{mount}/" not in (mounts := admin.read("sys/mounts")).get("data", mounts):
             admin.write(f"sys/mounts/{mount}", {"type": "transit"})
         admin.write(f"{mount}/keys/{NAME}", {})
     except ServerError:
@@ -60,7 +60,7 @@ def _has_transit(admin: Admin) -> bool:
 
 
 def passwords(count: int) -> list[dict[str, str]]:
-    """What is encrypted with one request."""
+    """Return the `batch_input` of one encryption request."""
     return [
         {"plaintext": b64encode(sample_secrets.content(number)["password"].encode()).decode()}
         for number in range(count)
@@ -68,5 +68,5 @@ def passwords(count: int) -> list[dict[str, str]]:
 
 
 def _enabled(admin: Admin) -> dict[str, object]:
-    found = admin.read("sys/auth")
-    return dict(found.get("data") or found)
+    response = admin.read("sys/auth")
+    return dict(response.get("data") or response)

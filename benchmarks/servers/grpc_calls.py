@@ -1,4 +1,4 @@
-"""Holdfast's gRPC requests, encoded."""
+"""Builds encoded requests for Holdfast's gRPC API."""
 
 from __future__ import annotations
 
@@ -18,28 +18,23 @@ from holdfast.proto.v1 import kv_pb2, logical_pb2
 _KV = b"/holdfast.v1.KvService/"
 _EXECUTE = b"/holdfast.v1.LogicalService/Execute"
 _PREFIX = 5
-"""gRPC puts a flag and the length in front of a message."""
+"""The size of gRPC's message prefix: a compression flag and the length."""
 
 
 class GrpcCalls:
-    """See the contract."""
-
     def __init__(self, access: Access) -> None:
         self._access = access
         self._headers = _headers(access.token)
         self._without_token = _headers("")
 
     def get(self, number: int) -> Call:
-        """See the contract."""
         return _get(self._headers, number)
 
     def put(self, number: int) -> Call:
-        """See the contract."""
         request = kv_pb2.PutRequest(path=sample_secrets.path(number), data=sample_secrets.encoded(number))
         return Call(_KV + b"Put", self._headers, _framed(request), _written)
 
     def get_many(self, numbers: Sequence[int]) -> Call:
-        """See the contract."""
         expected = [sample_secrets.encoded(number) for number in numbers]
         gets = [kv_pb2.GetRequest(path=sample_secrets.path(number)) for number in numbers]
 
@@ -53,7 +48,6 @@ class GrpcCalls:
         return Call(_KV + b"BatchGet", self._headers, _framed(request), wrong, secrets=len(numbers))
 
     def put_many(self, numbers: Sequence[int]) -> Call:
-        """See the contract."""
         secrets = [
             {
                 "path": sample_secrets.path(number),
@@ -67,7 +61,6 @@ class GrpcCalls:
         return Call(_EXECUTE, self._headers, _framed(request), _imported, secrets=len(numbers))
 
     def encrypt_many(self, count: int) -> Call:
-        """See the contract."""
         if not self._access.encrypts:
             raise NotOffered("transit engine")
         request = logical_pb2.ExecuteRequest(
@@ -81,25 +74,21 @@ class GrpcCalls:
         return Call(_EXECUTE, self._headers, _framed(request), wrong, secrets=count)
 
     def list(self, folder: str, names: int) -> Call:
-        """See the contract."""
         return self._page(folder, names, "")
 
     def watch(self, number: int) -> Call:
-        """See the contract."""
         request = kv_pb2.WatchRequest(paths=[sample_secrets.path(number)], heartbeat=Duration(seconds=60))
         return Call(_KV + b"Watch", self._headers, _framed(request), lambda _answer: "", lasting=True)
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:
-        """See the contract."""
-        given = {"role_id": self._access.role_id, "secret_id": self._access.secret_id}
-        return self._login(f"auth/{MACHINES}/login", given, then_get)
+        credentials = {"role_id": self._access.role_id, "secret_id": self._access.secret_id}
+        return self._login(f"auth/{MACHINES}/login", credentials, then_get)
 
     def login_person(self) -> Call:
-        """See the contract."""
         return self._login(f"auth/{PERSONS}/login/{NAME}", {"password": self._access.password}, ())
 
     def _page(self, folder: str, left: int, page_token: str) -> Call:
-        """A page, of which the next one follows until no name is left."""
+        """Return the request for one page, chained to the requests for the remaining pages."""
 
         def wrong(answer: bytes) -> str:
             page = kv_pb2.ListResponse.FromString(answer[_PREFIX:])
@@ -142,7 +131,7 @@ def _get(headers: Headers, number: int) -> Call:
 
 
 def _in_turn(headers: Headers, numbers: Sequence[int]) -> Call | None:
-    """Gets of which each follows the one before."""
+    """Return a chain of sequential reads."""
     if not numbers:
         return None
     return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _in_turn(headers, numbers[1:]))

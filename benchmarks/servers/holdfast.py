@@ -1,5 +1,7 @@
-"""Clusters of Holdfast: one that runs already, or one that is started here, from today's code or an older commit, with
-an audit log on every node."""
+"""Holdfast clusters under test: already running, or started from the current code or an older commit.
+
+A started cluster has an audit log on every node.
+"""
 
 from __future__ import annotations
 
@@ -28,10 +30,10 @@ _MIB = 1024 * 1024
 
 
 class Holdfast:
-    """A cluster that runs already. See the contract."""
+    """The `Server` for a cluster that is already running."""
 
     def __init__(self, name: str, config: ClientConfig, pids: Sequence[int]) -> None:
-        """config: with a token that may make policies, auth methods and tokens."""
+        """Prepare the cluster. The token in `config` must be allowed to create policies, auth methods and tokens."""
         self.name = name
         self._pids = pids
         self._tls = context(config.ca_file, "h2")
@@ -44,26 +46,22 @@ class Holdfast:
         self.calls = GrpcCalls(access)
 
     def pids(self) -> Sequence[int]:
-        """See the contract."""
         return self._pids
 
     def connect(self, count: int, at_once: int) -> list[Connection]:
-        """See the contract."""
-        del at_once  # one connection takes any number
+        del at_once  # one connection multiplexes any number of requests
         leader = self._leader()
         return [Http2Connection(leader, self._tls) for _ in range(count)]
 
     def connect_everywhere(self, count: int) -> list[Connection]:
-        """See the contract."""
         nodes = self._config.addresses
         return [Http2Connection(nodes[number % len(nodes)], self._tls) for number in range(max(count, len(nodes)))]
 
     def sdk(self) -> ClientConfig:
-        """See the contract."""
         return dataclasses.replace(self._config, addresses=(self._leader(),))
 
     def close(self) -> None:
-        """It goes on."""
+        """Leave the cluster running."""
 
     def _leader(self) -> str:
         deadline = time.monotonic() + _ELECTED_S
@@ -77,10 +75,10 @@ class Holdfast:
 
 
 class StartedHoldfast(Holdfast):
-    """A cluster on loopback that ends with the benchmark. admin: for a client with the root token."""
+    """A loopback cluster that is stopped after the benchmark. `admin` is a client configuration with the root token."""
 
     def __init__(self, folder: Path, nodes: int, ref: str = "") -> None:
-        """Starts the nodes. ref: a commit of this project instead of today's code."""
+        """Start the nodes, from the commit `ref` if it is given."""
         name = f"holdfast@{ref}" if ref else "holdfast"
         folder.mkdir(parents=True)
         self._folder = folder
@@ -88,12 +86,12 @@ class StartedHoldfast(Holdfast):
         try:
             self.cluster.start()
             self.cluster.wait_listening()
-            made = self.cluster.initialize(shares=1, threshold=1)
-            self.shares = made.shares
+            keys = self.cluster.initialize(shares=1, threshold=1)
+            self.shares = keys.shares
             self._unseal()
-            self.restart()  # for half a minute after it has made keys, a leader wipes freed memory
+            self.restart()  # a leader wipes freed memory for 30 s after it generates keys
             self.admin = ClientConfig(
-                addresses=self.cluster.addresses, ca_file=self.cluster.ca_file, token=made.root_token, timeout_s=120
+                addresses=self.cluster.addresses, ca_file=self.cluster.ca_file, token=keys.root_token, timeout_s=120
             )
             _keep_audit_log(self.admin, folder)
             super().__init__(name, self.admin, ())
@@ -105,15 +103,14 @@ class StartedHoldfast(Holdfast):
             raise
 
     def pids(self) -> Sequence[int]:
-        """See the contract."""
         return [node.pid for node in self.cluster.nodes if node.pid is not None]
 
     def close(self) -> None:
-        """End the nodes."""
+        """Stop the nodes."""
         self.cluster.stop()
 
     def restart(self) -> float:
-        """Stop all nodes, start them, and give each its share; the seconds from the start until they serve."""
+        """Restart and unseal all nodes. Return the seconds from their start until they serve requests."""
         self.cluster.stop()
         began = time.perf_counter()
         self.cluster.start()
@@ -122,7 +119,7 @@ class StartedHoldfast(Holdfast):
         return time.perf_counter() - began
 
     def save_snapshot(self) -> tuple[float, float]:
-        """Save the state as an operator does; how many seconds it took, and its MiB."""
+        """Save a snapshot, and return the elapsed seconds and its size in MiB."""
         file = self._folder / "bench.hfsnap"
         began = time.perf_counter()
         try:
@@ -135,7 +132,7 @@ class StartedHoldfast(Holdfast):
             file.unlink(missing_ok=True)
 
     def disk_mib(self) -> float:
-        """What the data folders of all nodes hold."""
+        """Return the disk usage of all nodes' data folders."""
         files = (file for node in self.cluster.nodes for file in node.data_dir.rglob("*"))
         return sum(_allocated(file) for file in files) / _MIB
 
@@ -146,20 +143,16 @@ class StartedHoldfast(Holdfast):
 
 
 class _Paths:
-    """See Admin."""
-
     def __init__(self, client: Client) -> None:
         self._logical = client.logical
 
     def write(self, path: str, data: dict[str, Any]) -> dict[str, Any]:
-        """See Admin."""
         try:
             return _whole(self._logical.write(path, data))
         except errors.HoldfastError as error:
             raise ServerError(str(error)) from error
 
     def read(self, path: str) -> dict[str, Any]:
-        """See Admin."""
         return _whole(self._logical.read(path))
 
 
@@ -168,7 +161,7 @@ def _whole(answer: LogicalResponse) -> dict[str, Any]:
 
 
 def _allocated(file: Path) -> int:
-    """The bytes of the disk that a file takes; none when it has gone meanwhile."""
+    """Return the bytes allocated to a file, or 0 if the file has been deleted."""
     try:
         return file.stat().st_blocks * 512
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""Requests of Vault's HTTP API, encoded: KV version 2 at `secret/`, and logins."""
+"""Builds encoded requests for Vault's HTTP API: KV version 2 at `secret/`, and logins."""
 
 from __future__ import annotations
 
@@ -15,32 +15,25 @@ _DATA = b"/v1/secret/data/"
 
 
 class HttpCalls:
-    """See the contract."""
-
     def __init__(self, access: Access) -> None:
         self._access = access
         self._headers = _headers(access.token)
         self._without_token = _headers("")
 
     def get(self, number: int) -> Call:
-        """See the contract."""
         return _get(self._headers, number)
 
     def put(self, number: int) -> Call:
-        """See the contract."""
         body = b'{"data":' + sample_secrets.encoded(number) + b"}"
         return Call(_DATA + sample_secrets.path(number).encode(), self._headers, body, _written)
 
     def get_many(self, numbers: Sequence[int]) -> Call:
-        """See the contract."""
         raise NotOffered(f"request for {len(numbers)} secrets at once")
 
     def put_many(self, numbers: Sequence[int]) -> Call:
-        """See the contract."""
         raise NotOffered(f"request that writes {len(numbers)} secrets")
 
     def encrypt_many(self, count: int) -> Call:
-        """See the contract."""
         if not self._access.encrypts:
             raise NotOffered("transit engine")
 
@@ -51,7 +44,7 @@ class HttpCalls:
         return Call(f"/v1/{ENCRYPT}".encode(), self._headers, body, wrong, secrets=count)
 
     def list(self, folder: str, names: int) -> Call:
-        """See the contract. Everything comes on one page."""
+        """List a folder. The API returns all entries in one page."""
 
         def wrong(answer: bytes) -> str:
             return "" if len(json.loads(answer)["data"]["keys"]) == names else WRONG
@@ -60,16 +53,13 @@ class HttpCalls:
         return Call(path, self._headers, b"", wrong, secrets=0, method=b"GET")
 
     def watch(self, number: int) -> Call:
-        """See the contract."""
         raise NotOffered(f"way to watch {sample_secrets.path(number)}")
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:
-        """See the contract."""
-        given = {"role_id": self._access.role_id, "secret_id": self._access.secret_id}
-        return self._login(f"auth/{MACHINES}/login", given, then_get)
+        credentials = {"role_id": self._access.role_id, "secret_id": self._access.secret_id}
+        return self._login(f"auth/{MACHINES}/login", credentials, then_get)
 
     def login_person(self) -> Call:
-        """See the contract."""
         return self._login(f"auth/{PERSONS}/login/{NAME}", {"password": self._access.password}, ())
 
     def _login(self, path: str, given: dict[str, str], then_get: Sequence[int]) -> Call:
@@ -93,14 +83,14 @@ def _get(headers: Headers, number: int) -> Call:
     password = expected["password"].encode()
 
     def wrong(answer: bytes) -> str:
-        """Parsing each answer would cost more than the request: the password is this secret's and no other's."""
+        """Search for the secret's unique password, because parsing would cost more than the request."""
         return "" if password in answer else WRONG
 
     return Call(_DATA + sample_secrets.path(number).encode(), headers, b"", wrong, method=b"GET")
 
 
 def _in_turn(headers: Headers, numbers: Sequence[int]) -> Call | None:
-    """Gets of which each follows the one before."""
+    """Return a chain of sequential reads."""
     if not numbers:
         return None
     return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _in_turn(headers, numbers[1:]))

@@ -23,15 +23,13 @@ _STOP_S = 10.0
 
 
 class StartedVault(VaultHttp):
-    """A cluster on loopback that ends with the benchmark. See the contract."""
+    """A loopback Vault cluster that is stopped after the benchmark."""
 
     def __init__(self, folder: Path, nodes: int) -> None:
         program = shutil.which(_COMMAND)
         if program is None:
             raise ServerError(f"there is no `{_COMMAND}` command in PATH to start a server from")
-        self._place = LocalCluster.create(
-            folder, nodes
-        )  # certificates, ports and folders, of which Vault knows nothing
+        self._place = LocalCluster.create(folder, nodes)  # only for certificates, ports and folders
         self._processes: list[subprocess.Popen[bytes]] = []
         trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=str(self._place.ca_file)))
         self._direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), trust)
@@ -40,13 +38,13 @@ class StartedVault(VaultHttp):
                 self._start(program, node)
             token = self._form()
             first = f"https://{self._place.nodes[0].api_address}"
-            super().__init__(_COMMAND, first, token, self._place.ca_file, [one.pid for one in self._processes])
+            super().__init__(_COMMAND, first, token, self._place.ca_file, [process.pid for process in self._processes])
         except BaseException:
             self.close()
             raise
 
     def close(self) -> None:
-        """End the nodes."""
+        """Stop the nodes."""
         for process in self._processes:
             process.terminate()
         for process in self._processes:
@@ -80,23 +78,23 @@ class StartedVault(VaultHttp):
             )  # fmt: skip
 
     def _form(self) -> str:
-        """Initialise the first node, have the others join it, and enable audit; the root token."""
+        """Initialize the first node, join the others, enable auditing, and return the root token."""
         first, *others = self._place.nodes
-        made = self._done(first, "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-        share = {"key": made["keys"][0]}
+        keys = self._done(first, "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        share = {"key": keys["keys"][0]}
         self._done(first, "sys/unseal", share)
         leader = {"leader_api_addr": f"https://{first.api_address}", "leader_ca_cert": self._place.ca_file.read_text()}
         for node in others:
             self._done(node, "sys/storage/raft/join", leader)
-            self._done(node, "sys/unseal", share)  # answered before the node is unsealed
+            self._done(node, "sys/unseal", share)  # returns before the node is unsealed
             while self._done(node, "sys/seal-status")["sealed"]:
                 time.sleep(0.1)
-        token = str(made["root_token"])
+        token = str(keys["root_token"])
         self._done(first, "sys/audit/file", {"type": "file", "options": {"file_path": "audit.log"}}, token)
         return token
 
     def _done(self, node: LocalNode, path: str, body: dict[str, Any] | None = None, token: str = "") -> dict[str, Any]:
-        """Ask until it is done: a node answers with errors while it starts, joins or elects."""
+        """Retry a request until it succeeds. A node returns errors during startup, joining and elections."""
         headers = {"X-Vault-Token": token} if token else {}
         url, deadline = f"https://{node.api_address}/v1/{path}", time.monotonic() + _START_S
         request = urllib.request.Request(
@@ -106,7 +104,7 @@ class StartedVault(VaultHttp):
             try:
                 with self._direct.open(request, timeout=_START_S) as answer:
                     return dict(json.loads(answer.read() or b"{}"))
-            except OSError as error:  # HTTP's errors are among them
+            except OSError as error:  # includes HTTP errors
                 if time.monotonic() > deadline or any(process.poll() is not None for process in self._processes):
                     raise ServerError(f"{_COMMAND} did not start, {path}: {error}; {node.log_tail()}") from None
             time.sleep(0.1)

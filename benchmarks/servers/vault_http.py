@@ -1,4 +1,4 @@
-"""Any server with Vault's HTTP API that runs already."""
+"""A running server that implements Vault's HTTP API."""
 
 from __future__ import annotations
 
@@ -25,12 +25,14 @@ _TIMEOUT_S = 30.0
 
 
 class VaultHttp:
-    """See the contract."""
-
     def __init__(
         self, name: str, url: str, token: str, ca_file: Path | None, pids: Sequence[int], *, http1: bool = False
     ) -> None:
-        """url: of the active node. token: one that may make policies, mounts, auth methods and tokens."""
+        """Prepare the server.
+
+        url: the address of the active node.
+        token: must be allowed to create policies, mounts, auth methods and tokens.
+        """
         parts = urllib.parse.urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ServerError(f"{name} needs an address such as https://127.0.0.1:8200")
@@ -46,30 +48,24 @@ class VaultHttp:
         self.calls = HttpCalls(prepare(admin))
 
     def pids(self) -> Sequence[int]:
-        """See the contract."""
         return self._pids
 
     def connect(self, count: int, at_once: int) -> list[Connection]:
-        """See the contract."""
         if self._http1 or self._tls is None:
             return [Http1Connection(self._address, self._tls) for _ in range(max(count, at_once))]
         return [Http2Connection(self._address, self._tls) for _ in range(count)]
 
     def connect_everywhere(self, count: int) -> list[Connection]:
-        """See the contract."""
         raise NotOffered(f"other node to open {count} connections to: its standby nodes pass requests on")
 
     def sdk(self) -> ClientConfig:
-        """See the contract."""
         raise NotOffered("Python SDK of ours")
 
     def close(self) -> None:
-        """It goes on."""
+        """Leave the server running."""
 
 
 class _Paths:
-    """See Admin."""
-
     def __init__(self, url: str, token: str, ca_file: Path | None) -> None:
         self._url, self._token = url, token
         trust = ssl.create_default_context(cafile=str(ca_file) if ca_file else None)
@@ -77,21 +73,19 @@ class _Paths:
         self._opener = urllib.request.build_opener(*handlers)
 
     def write(self, path: str, data: dict[str, Any]) -> dict[str, Any]:
-        """See Admin."""
         return self._ask("POST", path, json.dumps(data).encode())
 
     def read(self, path: str) -> dict[str, Any]:
-        """See Admin."""
         return self._ask("GET", path, None)
 
     def mount_kv(self) -> None:
-        """Have KV version 2 at `secret/`, where most servers have it already."""
+        """Mount KV version 2 at `secret/` unless that mount exists."""
         mounts = self.read("sys/mounts")
         if "secret/" in (mounts.get("data") or mounts):
             return
         self.write("sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         deadline = time.monotonic() + _TIMEOUT_S
-        while True:  # a new mount answers with errors while it is being set up
+        while True:  # a new mount returns errors until its setup completes
             try:
                 self.read("secret/config")
                 return
@@ -107,6 +101,6 @@ class _Paths:
             with self._opener.open(request, timeout=_TIMEOUT_S) as answer:
                 return dict(json.loads(answer.read() or b"{}"))
         except urllib.error.HTTPError as error:
-            raise ServerError(f"{method} /v1/{path} was answered with HTTP status {error.code}") from None
+            raise ServerError(f"{method} /v1/{path} returned HTTP status {error.code}") from None
         except (OSError, ValueError) as error:
             raise ServerError(f"{method} /v1/{path} failed: {error}") from None

@@ -1,1 +1,1 @@
-"""A client that costs less than the servers it measures: encoded requests, many in one write, cheap parsing."""
+"""A client that uses less CPU than the servers it measures: pre-encoded requests, batched writes, minimal parsing."""

@@ -1,4 +1,4 @@
-"""What the load generator sees of a connection, whatever is spoken on it."""
+"""The protocol-independent connection interface of the load generator."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ WRONG = "a wrong or empty answer"
 
 
 class ConnectionLost(Exception):
-    """The other side closed the connection or broke the protocol; the message says which."""
+    """The peer closed the connection or violated the protocol."""
 
 
 class NotInstalled(Exception):
-    """A package is missing; the message says how to get it."""
+    """A required package is missing. The message says how to install it."""
 
 
 class Answer(NamedTuple):
-    """failure: empty when the server says that it did what was asked. again: it is worth trying again."""
+    """A response. `failure` is empty on success, and `again` says whether the failure is retryable."""
 
     failure: str
     body: bytes
@@ -29,14 +29,14 @@ class Answer(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A request that is ready to send, and how to judge its answer.
+    """An encoded request and the validation of its response.
 
-    headers: of many calls the same object, so that they are encoded once.
-    wrong: what is wrong with an answer, empty when it is right.
-    secrets: how many it reads or writes.
-    then: from a right answer, the request that follows on the same connection; without one the operation has ended.
-    patient: try again when that may help, as clients do, which must be harmless when it was done already.
-    lasting: the answer never ends: what has come of it is given whenever something has.
+    headers: shared between calls, so that they are encoded only once.
+    wrong: returns what is wrong with a response body, or an empty string if it is correct.
+    secrets: the number of secrets that the request reads or writes.
+    then: given a correct response, returns the next request on the same connection, or None to finish the operation.
+    patient: retry after retryable failures, as clients do. Repeating the request must be harmless.
+    lasting: the response is an endless stream, whose data is delivered as it arrives.
     """
 
     path: bytes
@@ -51,24 +51,24 @@ class Call:
 
 
 class Connection(Protocol):
-    """One TLS connection. Only `open` waits."""
+    """A TLS connection. Only `open` blocks."""
 
     at_once_max: int
 
     def open(self) -> None:
-        """Finish the handshake now instead of with the first request."""
+        """Complete the handshake now instead of with the first request."""
 
     def fileno(self) -> int:
-        """For select."""
+        """Return the file descriptor, for `select`."""
 
     def send(self, call: Call) -> int:
-        """Take a request to be sent with the next `flush`. The number under which its answer comes."""
+        """Queue a request for the next `flush`, and return the number that identifies its response."""
 
     def flush(self) -> bool:
-        """Write as much as the socket takes. True when everything left."""
+        """Write as much as the socket accepts. Return True if everything was sent."""
 
     def receive(self) -> list[tuple[int, Answer]]:
-        """The answers that are there, each with the number of its request. Raises ConnectionLost."""
+        """Return the available responses, each with its request number. Raises ConnectionLost."""
 
     def close(self) -> None:
-        """End it."""
+        """Close the connection."""

@@ -1,4 +1,4 @@
-"""HTTP/1.1 for a load generator: one request at a time on each connection, kept open."""
+"""An HTTP/1.1 client for the load generator: keep-alive connections with one request at a time."""
 
 from __future__ import annotations
 
@@ -12,8 +12,6 @@ _END = b"\r\n\r\n"
 
 
 class Http1Connection:
-    """See the contract."""
-
     at_once_max = 1
 
     def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
@@ -23,19 +21,15 @@ class Http1Connection:
         self._number = 0
 
     def open(self) -> None:
-        """See the contract."""
         self._stream.open()
 
     def fileno(self) -> int:
-        """For select."""
         return self._stream.fileno()
 
     def close(self) -> None:
-        """See the contract."""
         self._stream.close()
 
     def send(self, call: Call) -> int:
-        """See the contract."""
         lines = [b"%b %b HTTP/1.1" % (call.method, call.path), b"host: " + self._host]
         lines += [b"%b: %b" % header for header in call.headers]
         if call.body:
@@ -45,11 +39,9 @@ class Http1Connection:
         return self._number
 
     def flush(self) -> bool:
-        """See the contract."""
         return self._stream.flush()
 
     def receive(self) -> list[tuple[int, Answer]]:
-        """See the contract."""
         self._in += self._stream.read()
         head, mark, rest = self._in.partition(_END)
         if not mark:
@@ -59,7 +51,7 @@ class Http1Connection:
         body = _chunks(rest) if headers.get(b"transfer-encoding") == b"chunked" else _counted(rest, headers)
         if body is None:
             return []
-        self._in = b""  # one request at a time: nothing can follow
+        self._in = b""  # no pipelining, so no data can follow
         code = status.split()[1]
         return [
             (self._number, Answer("" if code[:1] == b"2" else f"HTTP status {code.decode()}", body, code in _AGAIN))
@@ -67,13 +59,13 @@ class Http1Connection:
 
 
 def _counted(rest: bytes, headers: dict[bytes, bytes]) -> bytes | None:
-    """The body, once all of it is there."""
+    """Return a body delimited by Content-Length, or None if it is incomplete."""
     length = int(headers.get(b"content-length", b"0"))
     return rest[:length] if len(rest) >= length else None
 
 
 def _chunks(rest: bytes) -> bytes | None:
-    """The same of one that comes in chunks."""
+    """Return a chunked body, or None if it is incomplete."""
     parts: list[bytes] = []
     while True:
         size, mark, rest = rest.partition(b"\r\n")
@@ -82,7 +74,7 @@ def _chunks(rest: bytes) -> bytes | None:
         try:
             length = int(size.partition(b";")[0], 16)
         except ValueError:
-            raise ConnectionLost("a chunk has no size") from None
+            raise ConnectionLost("invalid chunk size") from None
         if len(rest) < length + 2:
             return None
         if not length:

@@ -1,8 +1,7 @@
-"""HTTP/2 for a load generator (RFC 9113), with gRPC's way of sending a result in the trailers.
+"""An HTTP/2 client (RFC 9113) for the load generator, with support for gRPC status trailers.
 
-What makes it cheap: a block of request headers is compressed once and then repeated; the server is asked to compress
-without a dynamic table, so that equal blocks of its headers mean the same and are read once; and windows are so
-large that flow control is a rare event.
+Three things keep its CPU cost low. Request header blocks are compressed once and reused. The server's dynamic table is
+disabled, so identical response header blocks are decoded only once. Windows are large enough that flow control is rare.
 """
 
 from __future__ import annotations
@@ -27,10 +26,10 @@ _REFILL = 1 << 30
 _GRPC_AGAIN, _HTTP_AGAIN = {b"4", b"8", b"14"}, {b"429", b"503", b"504"}
 _KNOWN_MAX = 1000
 _TABLE_BYTES, _ENTRY_OVERHEAD = 4096, 32
-_LITERAL_PATH = b"\x04"  # :path, kept in no table: it may differ in every request
+_LITERAL_PATH = b"\x04"  # :path without indexing, because it may differ in every request
 
 _frame = struct.Struct(">HBBBL")
-"""The length in 16 and 8 bits, type, flags, stream."""
+"""The frame header: length (16 + 8 bits), type, flags and stream ID."""
 
 
 def _framed(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -38,7 +37,7 @@ def _framed(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 def _integer(value: int, prefix_bits: int) -> bytes:
-    """An integer of HPACK (RFC 7541, 5.1) whose first byte has no other bits set."""
+    """Encode an HPACK integer (RFC 7541, 5.1) with no other bits set in the first byte."""
     limit = (1 << prefix_bits) - 1
     if value < limit:
         return bytes([value])
@@ -50,7 +49,7 @@ def _integer(value: int, prefix_bits: int) -> bytes:
 
 
 class _Status(NamedTuple):
-    """See Answer."""
+    """The `failure` and `again` fields of a response."""
 
     failure: str
     again: bool = False
@@ -62,7 +61,7 @@ _UNKNOWN = _Status("no status was sent")
 
 @dataclass(slots=True)
 class _Stream:
-    """An answer under way. status: None until one was seen. lasting: see Call."""
+    """A response in progress. `status` is None until a status arrives; `lasting` is copied from the `Call`."""
 
     lasting: bool
     status: _Status | None = None
@@ -70,8 +69,6 @@ class _Stream:
 
 
 class Http2Connection:
-    """See the contract."""
-
     def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
         self._authority = address.encode()
         self._stream = TlsStream(address, tls)
@@ -97,20 +94,17 @@ class Http2Connection:
         self._stream.flush()
 
     def open(self) -> None:
-        """See the contract."""
         self._stream.open()
         self._stream.flush()
 
     def fileno(self) -> int:
-        """For select."""
         return self._stream.fileno()
 
     def close(self) -> None:
-        """Close the connection without waiting for answers."""
+        """Close the connection without waiting for responses."""
         self._stream.close()
 
     def send(self, call: Call) -> int:
-        """See the contract."""
         number = self._next
         self._next += 2
         self._under_way[number] = _Stream(call.lasting)
@@ -124,11 +118,9 @@ class Http2Connection:
         return number
 
     def flush(self) -> bool:
-        """See the contract."""
         return self._stream.flush()
 
     def receive(self) -> list[tuple[int, Answer]]:
-        """See the contract."""
         data = self._in + self._stream.read()
         at, end = 0, len(data)
         done: list[tuple[int, Answer]] = []
@@ -147,18 +139,16 @@ class Http2Connection:
         return done
 
     def _block(self, method: bytes, headers: Headers) -> bytes:
-        """The compressed headers but :path. The second time everything is in the table, and the block can be kept."""
+        """Return the compressed headers except :path. The second encoding is fully indexed and is cached."""
         known = self._blocks.get((method, headers))
         if known:
             return known
         fields = ((b":method", method), (b":scheme", b"https"), (b":authority", self._authority), *headers)
         self._fields.update(fields)
         if sum(len(name) + len(value) + _ENTRY_OVERHEAD for name, value in self._fields) > _TABLE_BYTES:
-            raise ValueError(
-                "too many different headers for one connection: they would push each other out of its table"
-            )
+            raise ValueError("too many distinct headers for one connection: they exceed the HPACK dynamic table")
         block: bytes = self._encoder.encode(fields, huffman=False)
-        if known is None:  # the table has grown: what was kept counts from another end of it
+        if known is None:  # the table grew, so the indexes in the cached blocks are stale
             self._blocks = dict.fromkeys(self._blocks, b"")
             self._blocks[method, headers] = b""
         else:
@@ -176,7 +166,7 @@ class Http2Connection:
             self._stream.write(_framed(_DATA, _END_STREAM if last else 0, number, part))
 
     def _answered(self, kind: int, flags: int, number: int, payload: bytes) -> Answer | None:
-        """Take a part of an answer; the answer when it was the last."""
+        """Process a DATA or HEADERS frame, and return the response if the frame completes it."""
         stream = self._under_way.get(number)
         if kind == _DATA:
             self._unread_credit += len(payload)
@@ -196,7 +186,7 @@ class Http2Connection:
             if status is not None and stream.status in (None, _DONE):
                 stream.status = status
         else:
-            raise ConnectionLost("headers in more than one frame are not understood")
+            raise ConnectionLost("CONTINUATION frames are not supported")
         if not flags & _END_STREAM:
             return None
         del self._under_way[number]
@@ -204,7 +194,7 @@ class Http2Connection:
         return Answer(failure, stream.parts[0] if len(stream.parts) == 1 else b"".join(stream.parts), again)
 
     def _status(self, block: bytes) -> _Status | None:
-        """What a block of headers says about the result: a failure, that there is none, or nothing (None)."""
+        """Return the success or failure status in a header block, or None if the block has no status."""
         if block in self._statuses:
             return self._statuses[block]
         import hpack
@@ -212,7 +202,7 @@ class Http2Connection:
         try:
             headers = dict(self._decoder.decode(block, raw=True))
         except hpack.HPACKError as error:
-            raise ConnectionLost(f"headers cannot be read: {error}") from error
+            raise ConnectionLost(f"cannot decode the response headers: {error}") from error
         if len(self._statuses) >= _KNOWN_MAX:
             self._statuses.clear()
         return self._statuses.setdefault(block, _status_of(headers))
@@ -229,9 +219,9 @@ class Http2Connection:
             del self._under_way[number]
             done.append((number, Answer(f"the stream was reset with code {int.from_bytes(payload)}", b"")))
         elif kind == _GOAWAY:
-            raise ConnectionLost(f"the server ends the connection with code {int.from_bytes(payload[4:8])}")
+            raise ConnectionLost(f"the server sent GOAWAY with code {int.from_bytes(payload[4:8])}")
         elif kind == _CONTINUATION:
-            raise ConnectionLost("headers in more than one frame are not understood")
+            raise ConnectionLost("CONTINUATION frames are not supported")
         while self._held and self._fits(self._held[0][1]):
             self._body(*self._held.pop(0))
 
@@ -249,7 +239,7 @@ class Http2Connection:
 
 
 def _codec() -> tuple[Any, Any]:
-    """What compresses the headers of requests, and what reads those of answers."""
+    """Return an HPACK encoder and decoder."""
     try:
         import hpack
     except ImportError:

@@ -1,5 +1,4 @@
-"""The bytes of one connection, with TLS or without. Reading and writing never wait; a handshake that nobody waited for
-goes on with them."""
+"""A non-blocking byte stream with optional TLS. Reads and writes also advance an unfinished handshake."""
 
 from __future__ import annotations
 
@@ -14,17 +13,17 @@ _CONNECT_S = 30.0
 
 
 def context(ca_file: Path | None, protocol: str) -> ssl.SSLContext:
-    """Trust in a CA (in the system's when None), and the one protocol that is offered (`h2` or `http/1.1`)."""
-    made = ssl.create_default_context(cafile=str(ca_file) if ca_file else None)
-    made.set_alpn_protocols([protocol])
-    return made
+    """Return a TLS context that trusts `ca_file` (or the system's CAs) and offers one ALPN protocol."""
+    tls = ssl.create_default_context(cafile=str(ca_file) if ca_file else None)
+    tls.set_alpn_protocols([protocol])
+    return tls
 
 
 class TlsStream:
-    """A socket and what waits to be written to it."""
+    """A socket with a write buffer."""
 
     def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
-        """Connects. tls: None speaks in the clear, to a server that has no TLS."""
+        """Connect to `address`, in plaintext if `tls` is None."""
         host, _, port = address.rpartition(":")
         host = host.strip("[]")
         self._address = address
@@ -49,15 +48,15 @@ class TlsStream:
         self._socket.setblocking(False)
 
     def fileno(self) -> int:
-        """For select."""
+        """Return the file descriptor, for `select`."""
         return self._socket.fileno()
 
     def write(self, data: bytes) -> None:
-        """Take bytes to be written with the next `flush`."""
+        """Buffer bytes for the next `flush`."""
         self._out += data
 
     def flush(self) -> bool:
-        """Write as much as the socket takes. False when it is to be called again as soon as the socket takes more."""
+        """Write as much as the socket accepts. Return False if the caller must call again once it is writable."""
         try:
             self._shake()
             while self._out:
@@ -65,13 +64,13 @@ class TlsStream:
         except (ssl.SSLWantWriteError, BlockingIOError):
             return False
         except ssl.SSLWantReadError:
-            return True  # the handshake waits for the other side; `read` goes on with it
+            return True  # the handshake is waiting for the peer; `read` continues it
         except OSError as error:
             raise self._lost(error) from error
         return True
 
     def read(self) -> bytes:
-        """What has arrived; empty when there is nothing yet. Raises ConnectionLost at the end."""
+        """Return the bytes received so far, possibly none. Raises ConnectionLost at the end of the stream."""
         parts = []
         try:
             self._shake()
@@ -90,7 +89,7 @@ class TlsStream:
         self._socket.close()
 
     def _shake(self) -> None:
-        """Take the handshake as far as it goes now. Raises what says for what the socket must be ready to go on."""
+        """Advance the handshake. Raises SSLWantReadError or SSLWantWriteError if it would block."""
         if not self._shaken:
             assert isinstance(self._socket, ssl.SSLSocket)
             self._socket.do_handshake()

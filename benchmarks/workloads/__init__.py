@@ -1,1 +1,1 @@
-"""What is asked of servers: one file for each kind of load, and the catalogue of them all."""
+"""The workloads: one module for each kind of load, and a catalogue of all of them."""

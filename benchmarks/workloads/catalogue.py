@@ -14,7 +14,7 @@ from holdfast.benchmarks.workloads.storm import STORM
 from holdfast.benchmarks.workloads.streams import STREAMS, connected
 from holdfast.benchmarks.workloads.watch import WATCH
 
-# A deployment: many services that start at the same moment, each of which connects, logs in and reads its secrets.
+# A thundering herd: many services start simultaneously, and each connects, logs in and reads its secrets.
 
 SERVICES = 500
 SECRETS_EACH = 5
@@ -25,7 +25,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
     calls = [server.calls.login_machine(chance.sample(range(SECRETS), SECRETS_EACH)) for _ in range(SERVICES)]
 
     def go(_seconds: float) -> Done:
-        """One start of all. An operation is a service that has its secrets, and its latency counts from the start."""
+        """Start all services once. An operation is one service getting its secrets, timed from the common start."""
         with connected(server, SERVICES, SERVICES) as connections:
             return closed(connections, iter(calls), SERVICES)
 

@@ -1,4 +1,4 @@
-"""What a comparison sees of a workload."""
+"""The interface between a comparison and its workloads."""
 
 from __future__ import annotations
 
@@ -11,16 +11,20 @@ from holdfast.benchmarks.load import Done
 from holdfast.benchmarks.servers.contract import Server
 
 SECRETS = 1000
-"""How many secrets requests are spread over."""
+"""The number of secrets that requests are spread over."""
 
 Go = Callable[[float], Done]
-"""Put the load on for about so many seconds."""
+"""Applies the load for about the given number of seconds."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """How much load. in_flight: requests at any time (closed loop). per_second: the rate at which they are due instead
-    (open loop); 0 for the closed loop. warm_up_s: before the first round of each workload and server."""
+    """The load parameters.
+
+    in_flight: the number of concurrent requests in a closed loop.
+    per_second: the request rate of an open loop, or 0 for a closed loop.
+    warm_up_s: the warm-up time before the first round of each workload and server.
+    """
 
     rounds: int
     seconds: float
@@ -33,10 +37,12 @@ class Plan:
 
 @dataclass(frozen=True)
 class Workload:
-    """summary: for people.
-    secrets: how many must have been written before.
-    ready: what a round needs beforehand, as open connections; only what `Go` does is measured. It raises NotOffered.
-    local: it asks the server for nothing.
+    """A named kind of load.
+
+    summary: a human-readable description.
+    secrets: the number of secrets that must be loaded first.
+    ready: sets up a round, such as its connections. Only the `Go` that it yields is measured. Raises NotOffered.
+    local: the workload sends no requests to the server.
     """
 
     name: str

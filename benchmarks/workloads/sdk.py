@@ -1,4 +1,4 @@
-"""The same reads as applications make them, through the Python SDK."""
+"""Read workloads that use the Python SDK, as applications do."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CACHED = 100
 
 
 class _Count:
-    """Latencies and failures of reads, and what they cost this process."""
+    """Collects the latencies, failures and client CPU time of reads."""
 
     def __init__(self) -> None:
         self.latencies: list[int] = []
@@ -42,7 +42,7 @@ def _reads(server: Server, plan: Plan, chance: Random) -> Iterator[Go]:
 
 async def _read(config: ClientConfig, in_flight: int, seconds: float, chance: Random) -> Done:
     async with AsyncClient(config) as client:
-        await client.kv.get(sample_secrets.path(0))  # it connects with the first call
+        await client.kv.get(sample_secrets.path(0))  # the first call opens the connection
         count = _Count()
         until_ns = time.perf_counter_ns() + int(seconds * 1e9)
 

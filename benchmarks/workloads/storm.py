@@ -1,4 +1,4 @@
-"""What a storm of logins costs everybody else: the same steady reads without one and in one."""
+"""The effect of a login storm on other clients: the same steady reads with and without a storm."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from holdfast.benchmarks.workloads.contract import SECRETS, Go, Plan, Workload
 from holdfast.benchmarks.workloads.streams import connected
 
 READS_PER_S = 40.0
-"""How many reads are due each second where the plan does not say."""
+"""The read rate if the plan sets none."""
 
 LOGINS = 64
-"""How many people try to log in at any time. Who is refused for now tries again."""
+"""The number of concurrent logins. Retryable failures are retried."""
 
 
 def _reads(*, in_storm: bool) -> Callable[[Server, Plan, Random], AbstractContextManager[Go]]:

@@ -1,4 +1,4 @@
-"""Workloads that are many encoded requests, none of which depends on another."""
+"""Workloads that consist of independent, pre-encoded requests."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ BATCH = 100
 ENCRYPTED = 1000
 
 _MIXED = 4000
-"""How many requests of a mixture are made before it repeats."""
+"""The number of requests in a mixed workload before the sequence repeats."""
 
 _DIFFERENT_BATCHES = 50
 
@@ -33,11 +33,13 @@ def stream(
     once: bool = False,
     crowd: bool = False,
 ) -> Workload:
-    """A workload that sends what `make` gives again and again, in a closed or an open loop as the plan says.
+    """Return a workload that repeats the requests from `make`, in a closed or open loop according to the plan.
 
-    at_once_max: requests in flight, for those that are much work each. everywhere: whether all nodes are asked. once:
-    whether a round ends when everything was sent. crowd: with four times as many requests in flight, on twice as many
-    connections."""
+    at_once_max: limits the in-flight requests, for expensive requests.
+    everywhere: send requests to all nodes.
+    once: finish a round when every request has been sent once.
+    crowd: use four times as many in-flight requests on twice as many connections.
+    """
 
     @contextmanager
     def ready(server: Server, plan: Plan, chance: Random) -> Iterator[Go]:
@@ -60,7 +62,7 @@ def stream(
 
 @contextmanager
 def connected(server: Server, count: int, at_once: int, *, everywhere: bool = False) -> Iterator[list[Connection]]:
-    """New connections, closed at the end."""
+    """Open connections, and close them on exit."""
     connections = server.connect_everywhere(count) if everywhere else server.connect(count, at_once)
     try:
         yield connections

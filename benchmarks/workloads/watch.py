@@ -1,4 +1,4 @@
-"""How soon a change of a secret is known to many who watch it."""
+"""Measures how quickly a change to a secret reaches many watchers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _TOLD_S = 10.0
 
 
 class _Watchers:
-    """Many streams of changes of one secret."""
+    """Many watch streams on one secret."""
 
     def __init__(self, connections: Sequence[Connection], watch: Call) -> None:
         self._connections = {connection.fileno(): connection for connection in connections}
@@ -38,24 +38,24 @@ class _Watchers:
             connection.flush()
 
     def hear(self, event: str, seconds: float) -> list[int]:
-        """Wait until as many events of this kind as there are watchers have come; when each did, in nanoseconds."""
-        heard: list[int] = []
+        """Wait for one event of this kind per watcher, and return the arrival times in nanoseconds."""
+        arrivals: list[int] = []
         deadline = time.perf_counter() + seconds
-        while len(heard) < WATCHERS and (left := deadline - time.perf_counter()) > 0:
+        while len(arrivals) < WATCHERS and (left := deadline - time.perf_counter()) > 0:
             for number in select.select(list(self._connections), [], [], left)[0]:
                 connection = self._connections[number]
                 for stream, answer in connection.receive():
                     if answer.again and event == _STANDING:
-                        connection.send(self._watch)  # it asks to try again
+                        connection.send(self._watch)  # the failure is retryable
                     elif answer.failure:
                         raise _refused(answer.failure)
                     now = time.perf_counter_ns()
-                    heard += [now for found in self._messages((number, stream), answer.body) if found == event]
+                    arrivals += [now for kind in self._messages((number, stream), answer.body) if kind == event]
                 connection.flush()
-        return heard
+        return arrivals
 
     def _messages(self, stream: tuple[int, int], data: bytes) -> Iterator[str]:
-        """The kinds of the events that are complete."""
+        """Yield the kind of each completely received event."""
         data = self._unread.pop(stream, b"") + data
         while len(data) >= _PREFIX and len(data) >= (end := _PREFIX + int.from_bytes(data[1:_PREFIX])):
             yield WatchResponse.FromString(data[_PREFIX:end]).WhichOneof("event") or ""
@@ -65,8 +65,8 @@ class _Watchers:
 
 
 def _refused(failure: str) -> Exception:
-    """An older server does not know the method."""
-    return NotOffered("Watch") if failure.startswith("gRPC status 12") else ServerError(f"watching ended: {failure}")
+    """Return the exception for a failed watch. Older servers do not implement the method."""
+    return NotOffered("Watch") if failure.startswith("gRPC status 12") else ServerError(f"the watch failed: {failure}")
 
 
 @contextmanager
@@ -78,11 +78,10 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
             connection.open()
         watchers = _Watchers(connections, watch)
         if len(watchers.hear(_STANDING, _STANDING_S)) < WATCHERS:
-            raise ServerError(f"{server.name} did not let {WATCHERS:,} watch within {_STANDING_S:.0f} s")
+            raise ServerError(f"{server.name} did not establish {WATCHERS:,} watches within {_STANDING_S:.0f} s")
 
         def go(seconds: float) -> Done:
-            """One change after the other. An operation is a watcher that was notified, and its latency counts from when
-            the write was sent."""
+            """Write sequentially. An operation is one notification of one watcher, timed from when the write was sent."""
             latencies: list[int] = []
             failures: Counter[str] = Counter()
             began, cpu_began = time.perf_counter(), time.process_time()

@@ -21,10 +21,13 @@ class EngineFailed(Exception):
 
 
 class LeaseHooks:
-    """See the module. engines: by type. random_bytes: cryptographically secure.
+    """Calls the lease hooks of the mounted secrets engines.
 
+    engines: keyed by type.
+    random_bytes: a cryptographically secure source.
     check_side_effects: raises Unavailable while this cluster must not change external systems. That error is passed on,
-    and does not count as a failure of the engine."""
+        and does not count as a failure of the engine.
+    """
 
     def __init__(
         self,

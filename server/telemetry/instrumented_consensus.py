@@ -1,4 +1,4 @@
-"""Consensus as the other parts of the node see it, with its durations measured."""
+"""A wrapper around the consensus module that records metrics."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from holdfast.storage.batch import Batch, Record
 
 
 class MeasuredConsensus(Consensus):
-    """Passes everything on to `inner`; counts proposals by outcome and times them and the read barriers."""
+    """Delegates to `inner`, counts proposals by outcome, and times proposals and read barriers."""
 
     def __init__(self, inner: Consensus, metrics: Metrics, runtime: Runtime) -> None:
         self._inner = inner
         self._metrics = metrics
         self._runtime = runtime
         self.check: Callable[[Batch], None] | None = None
-        """Called with each batch that this node proposes; raises what keeps it from that."""
+        """Called with each batch that this node proposes. Raises to reject the proposal."""
         self.check_read: Callable[[bytes], None] | None = None
         """Called with each key or prefix that is read; raises if it cannot be served."""
         self.propose_elsewhere: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
-        """In place of the consensus module's, where another cluster has a part in it; None where not."""
+        """If set, replaces the consensus module's `propose`, for writes that involve another cluster."""
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
         """Replaces `duplicate_of` while this cluster replicates."""
 
@@ -84,7 +84,7 @@ class MeasuredConsensus(Consensus):
     def get(self, key: bytes) -> Coroutine[Any, Any, Record | None]:
         if self.check_read is not None:
             self.check_read(key)
-        return self._inner.get(key)  # not awaited here: this is called for every record that is read
+        return self._inner.get(key)  # not awaited here, to save a coroutine on every record read
 
     def values(self, keys: Sequence[bytes]) -> Coroutine[Any, Any, list[bytes | None]]:
         if self.check_read is not None:
